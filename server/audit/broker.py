@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 FAILURES = "audit.log_request_failure", "audit.log_response_failure"
 """Counters of requests that failed because no device recorded them, or their responses."""
+_GATHERED = 32  # requests whose entries are written without waiting for more
 
 
 class AuditFailed(CaveauError):
@@ -35,7 +36,7 @@ class AuditFailed(CaveauError):
 
 
 class Turn:
-    """The requests whose entries are written at the end of a turn of the event loop."""
+    """Requests that have arrived at about the same time, and whose entries are written together."""
 
     __slots__ = ("answered", "asked", "began", "records")
 
@@ -94,7 +95,7 @@ class Broker(Devices):
     async def recorded(self, record: Record) -> None:
         """Wait until the entries that a request needs are recorded. Raises AuditFailed, and Sealed if the devices were
         closed meanwhile, except for the request that sealed the server."""
-        if record.is_large:
+        if record.is_large():
             record.place()
             await asyncio.to_thread(self._format, record, self._now())
         if self.closed:
@@ -138,17 +139,24 @@ class Broker(Devices):
             group.waiters.append(waiter)
 
     def turn(self) -> Turn:
-        """The entries to write at the end of this turn of the event loop."""
+        """The turn whose entries are written next."""
         if self._turn is None:
             self._turn = Turn()
-            self._loop.call_soon(self._end_turn)
+            self._loop.call_soon(self._gather, 1)
         return self._turn
 
-    def _end_turn(self) -> None:
-        """Write the entries of all requests in this turn of the event loop.
+    def _gather(self, before: int) -> None:
+        """End the turn, unless further requests have joined it since it had ``before`` of them.
 
-        Writing them together takes half the time of writing them between the requests.
+        Otherwise busy clients stay in several small groups, each at another step, and get a tenth fewer answers.
         """
+        if self._turn is not None and before < len(self._turn.records) < _GATHERED:
+            self._loop.call_soon(self._gather, len(self._turn.records))
+        else:
+            self._end_turn()
+
+    def _end_turn(self) -> None:
+        """Write the entries of its requests. This takes half the time of writing them between the requests."""
         if (turn := self._turn) is None:
             return
         self._turn = None
@@ -157,7 +165,7 @@ class Broker(Devices):
         for record, waiter in turn.records:
             try:
                 if record.asked is None:
-                    record.asked = self.post_request(record, now)
+                    self.post_request(record, now)
                     turn.asked += 1
                 if record.ended:
                     record.answered = self._post(record, now, ended=True)
@@ -168,10 +176,12 @@ class Broker(Devices):
         for device in self.devices.values():
             device.channel.start(may_wait=self._has_one_device)
         for record, waiter in turn.records:
-            unfinished = [group for group in record.answered or record.asked or () if not group.done]
-            for group in unfinished:
-                group.waiters.append(waiter)
-            if not unfinished and not waiter.done():
+            waits = False
+            for group in record.answered or record.asked or ():
+                if not group.done:
+                    group.waiters.append(waiter)
+                    waits = True
+            if not waits and not waiter.done():
                 waiter.set_result(None)
             if record.answered is not None and self.on_answered is not None:
                 self.on_answered(record)
@@ -186,6 +196,7 @@ class Broker(Devices):
 
     def _format(self, record: Record, now: bytes) -> None:
         """Create the entries of a request with very many values. Hashing them takes long."""
+        record.lines = record.lines or {}
         for device in tuple(self.devices.values()):
             formatter = device.formatter
             if record.asked is None:
@@ -196,18 +207,22 @@ class Broker(Devices):
     def _began(self, record: Record, now: bytes) -> bytes:
         return rfc3339(record.began).encode() if record.began else now or self._now()
 
-    def post_request(self, record: Record, now: bytes = b"") -> list[Group]:
-        """Pass the entry of a request to all devices that record it. Returns their groups."""
+    def post_request(self, record: Record, now: bytes = b"") -> None:
+        """Pass the entry of a request to all devices that record it."""
         record.place()
-        return self._post(record, self._began(record, now), ended=False)
+        record.asked = self._post(record, self._began(record, now), ended=False)
 
     def _post(self, record: Record, time: bytes, *, ended: bool) -> list[Group]:
-        """The same for the entry of a request, or of its response if it has ``ended``."""
-        return [
-            device.channel.post(line, asked=not ended, answered=ended)
-            for device in self.devices.values()
-            if (line := record.line(device.formatter, time, ended=ended))
-        ]
+        """The same for the entry of a request, or of its response if it has ``ended``. Returns their groups."""
+        groups = []
+        for device in self.devices.values():
+            formatter = device.formatter
+            line = record.lines.get((formatter, ended)) if record.lines else None
+            if line is None:
+                line = formatter.response(record, time) if ended else formatter.request(record, time)
+            if line:  # otherwise the device filters it out
+                groups.append(device.channel.post(line, asked=not ended, answered=ended))
+        return groups
 
     async def open(self, tenant: Tenant) -> None:
         """Activate the stored devices and those in the configuration, even if they do not work now. Raises AuditFailed

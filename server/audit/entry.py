@@ -229,7 +229,7 @@ class Formatter:
     def _request_json(self, record: Record, frame: Frame) -> bytes:
         incoming = record.incoming
         more = b"}"
-        if record.headers and (headers := self._headers(record)):
+        if headers := self._headers(record):
             more = b',"headers":%b}' % jsontext.dumps(headers, sort_keys=False)
         if incoming.wrap_ttl:
             more = b',"wrap_ttl":%d%b' % (incoming.wrap_ttl, more)
@@ -245,13 +245,12 @@ class Formatter:
 
     def _headers(self, record: Record) -> dict[str, list[str]]:
         given = record.incoming.headers
-        every = getattr(given, "getall", None)
         found = {}
         for name, hashed in record.headers.items():
-            values = every(name, []) if every else [given[name]] if name in given else []
-            if values:
+            if name in given:
+                values = given.getall(name) if hasattr(given, "getall") else [given[name]]
                 # Headers are hashed even if the device has ``log_raw``.
-                found[name] = [self.hash(value) if hashed else value for value in values]
+                found[name] = list(map(self.hash, values)) if hashed else values
         return found
 
     # The response
@@ -291,18 +290,21 @@ class Formatter:
         return info
 
     def _data(self, record: Record, keys: frozenset[str], response: Response) -> bytes:
-        data = response.data
+        data, text = response.data, record.data_json
         stored = response.bare  # such as a response that was wrapped, with what a client has stored
         if self._elide and record.op in ("list", "scan") and isinstance(data, Mapping):
-            data = {
-                key: len(value) if key in ("keys", "key_info") and hasattr(value, "__len__") else value
-                for key, value in data.items()
-            }
+            text, data = (
+                b"",
+                {
+                    key: len(value) if key in ("keys", "key_info") and hasattr(value, "__len__") else value
+                    for key, value in data.items()
+                },
+            )
         if not keys or self._hash is clear:
-            text = jsontext.dumps(data, sort_keys=False)
+            text = text or jsontext.dumps(data, sort_keys=False)
             if self._hash is clear:
                 return text
-            if len(text) <= _LONGEST_ANSWER:
+            if len(text) <= _LONGEST_ANSWER and record.op == "read":
                 return self._hashed_once(text, data, stored)
         return jsontext.dumps(hidden(data, self._hash, keys, sent=stored), sort_keys=False)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from datetime import date
 from typing import Any
 
@@ -72,21 +71,21 @@ def hidden(value: Any, hashed: Hash, shown_keys: frozenset[str] = frozenset(), *
     for Python, or there are too many values, everything is hashed as one string.
     """
     if hashed is clear or not _is_long(value):
-        with suppress(RecursionError):
+        try:
             return _hidden(value, hashed, shown_keys, sent and hashed is not clear)
+        except RecursionError:
+            pass
     return hashed(jsontext.dumps(value).decode())
 
 
 def _is_long(value: Any) -> bool:
     """Whether there are more than _MOST values. A million hashes would take seconds, and 80 MB."""
-    left, waiting = _MOST, [value]
+    waiting = [value]
     for each in waiting:  # grows during the loop
         if type(each) in _NESTED:
-            inner = each.values() if type(each) is dict else each
-            left -= len(inner)
-            if left < 0:
+            if len(waiting) + len(each) > _MOST + 1:
                 return True
-            waiting += [one for one in inner if type(one) in _NESTED]
+            waiting += each.values() if type(each) is dict else each
     return False
 
 

@@ -24,9 +24,7 @@ if TYPE_CHECKING:
     from .entry import Formatter, Frame
 
 _READS: Final = frozenset({"read", "list", "scan"})
-_MANY: Final = 2000  # values; hashing one takes two microseconds
-_LONG: Final = 64 << 10  # bytes of JSON
-_CONTAINERS: Final = frozenset({dict, list, tuple})
+_LONG: Final = 32 << 10  # bytes of JSON; to hash 2,000 values of 16 bytes takes 4 ms
 
 
 @dataclass(slots=True, eq=False)
@@ -47,9 +45,10 @@ class Record:
     error: CaveauError | None = None  # instead of a response
     gone: bool = False  # whether there will be neither a response nor an error
     given: TokenEntry | None = None  # the token in the response
+    data_json: bytes = b""  # of the response's data, if it is short
     texts: dict[Formatter, tuple[Frame, bytes]] = field(default_factory=dict)  # the request's part of each entry
     # entries that were created in advance: for each formatter, that of the request and that of the response (True)
-    lines: dict[tuple[Formatter, bool], bytes] = field(default_factory=dict)
+    lines: dict[tuple[Formatter, bool], bytes] | None = None
     asked: list[Group] | None = None  # the groups of the request's entry, after it is written
     answered: list[Group] | None = None  # the groups of the response's entry
 
@@ -101,7 +100,7 @@ class Record:
 
     def _post(self) -> None:
         self._broker.turn()
-        self.asked = self._broker.post_request(self)
+        self._broker.post_request(self)
 
     def place(self) -> None:
         """Find the mount and namespace of a request that failed before it was routed."""
@@ -114,25 +113,18 @@ class Record:
 
     # Data for the entries
 
-    def line(self, formatter: Formatter, time: bytes, *, ended: bool) -> bytes:
-        """The entry of the request, or of its response if it has ``ended``. Empty if the device filters it out."""
-        if self.lines and (line := self.lines.get((formatter, ended))) is not None:
-            return line
-        return formatter.response(self, time) if ended else formatter.request(self, time)
-
-    @property
     def is_large(self) -> bool:
         """Whether the next entry has so much data that others would have to wait while it is hashed."""
         if self.incoming.large:
             return True
         data = self.response.data if self.response is not None else self.incoming.data if self.asked is None else None
-        for value in (data, *data.values()) if type(data) is dict else (data,):
-            if type(value) is orjson.Fragment:
-                if len(orjson.dumps(value)) > _LONG:  # a copy, which takes no time compared with hashing
-                    return True
-            elif type(value) in _CONTAINERS and len(value) > _MANY:
-                return True
-        return False
+        try:
+            text = orjson.dumps(data)  # takes no time compared with hashing
+        except TypeError:  # such as a very long number
+            return False
+        if len(text) <= _LONG and self.response is not None:
+            self.data_json = text
+        return len(text) > _LONG
 
     @property
     def ended(self) -> bool:

@@ -77,6 +77,17 @@ async def test_after_a_slow_write_others_do_not_wait_for_the_disk_for_a_while(au
     assert [entry["type"] for entry in audited.entries()] == ["request", "response"] * 9
 
 
+async def test_requests_that_keep_arriving_share_their_writes_and_need_not_wait_for_the_last(audited, quick):
+    reads = []
+    for _ in range(50):
+        reads += [asyncio.create_task(audited.server.call("read", "sys/mounts")) for _ in range(2)]
+        await asyncio.sleep(0)
+    assert reads[0].done()
+    await asyncio.gather(*reads)
+    assert len(audited.entries()) == 2 * (1 + len(reads))
+    assert quick.at_once < 10
+
+
 async def test_a_busy_processor_is_not_taken_for_a_slow_disk(audited, quick):
     quick.seconds, quick.sleeps = 0.01, False
     for _ in range(3):
