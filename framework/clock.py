@@ -36,8 +36,8 @@ class FakeClock:
 def rfc3339(seconds: float) -> str:
     """Format UTC time as Vault does: RFC 3339 with up to nine decimals, no trailing zeros, and ``Z``."""
     whole, micros = divmod(round(seconds * 1_000_000), 1_000_000)
-    text = _to_the_second(whole)
-    return f"{text}.{micros:06}".rstrip("0") + "Z" if micros else text + "Z"
+    decimals = str(micros).zfill(6).rstrip("0")
+    return f"{_to_the_second(whole)}.{decimals}Z" if micros else f"{_to_the_second(whole)}Z"
 
 
 def moment(seconds: float) -> str:

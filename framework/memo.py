@@ -22,6 +22,8 @@ class Memo(Generic[T]):
 
     def __call__(self, key: str, raw: bytes) -> T:
         known = self._known.get(key)
+        if known is not None and known[0] is raw:
+            return known[1]
         value = known[1] if known is not None and known[0] == raw else self._decode(key, raw)
         self._keep(key, raw, value)  # the object of the store's cache, so that the bytes are in memory only once
         return value

@@ -73,7 +73,7 @@ def is_deleted(version: Version, now: float) -> bool:
 
 
 def is_readable(version: Version, now: float) -> bool:
-    return not parts(version)[2] and not is_deleted(version, now)
+    return isinstance(version, str) or not (version[2] or is_deleted(version, now))
 
 
 def deleted_at(version: Version, time: str) -> Version:

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 from codecs import BOM_UTF8
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from dataclasses import fields
 from functools import partial
 from typing import Any
@@ -102,8 +102,14 @@ class Edge:
                     known.target = target
             else:
                 target = known.target
-            incoming = await self._incoming(request, target, request_id)
+            options = (known and known.headers.parsed) or self._options(request)
+            if request.method == "GET" and not request.whole and request.content.at_eof():
+                incoming = self._incoming(request, target, options, request_id, target.query)
+            else:
+                incoming = await self._with_body(request, target, options, request_id)
             response = await self._respond(request, incoming)
+            if self._redacted and isinstance(response.data, Mapping) and self._shows_status(incoming):
+                response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
             answer = render(response, request_id, request)
         except asyncio.CancelledError:
             if not (seconds := request.protocol.overdue):
@@ -149,19 +155,18 @@ class Edge:
         _log.error("request %s failed", request_id, exc_info=error)
         return errors(500, [f"internal error: the server log has details under request id {request_id}"])
 
-    async def _respond(self, request: HttpRequest, incoming: Incoming) -> Response:
+    def _respond(self, request: HttpRequest, incoming: Incoming) -> Awaitable[Response]:
         if self._disabled and self._core.path_of(incoming) in self._disabled:
             raise UnsupportedOperation
         if incoming.refused:
-            response = await self._core.handle(incoming)
-        elif self._opened and self._opens(incoming.op, incoming.path):
-            await self._limit(incoming)
-            response = await self._core.sealed_api.handle(incoming)
-        else:
-            response = await self._core.role.handle(request, incoming, passed_on=self._between_nodes)
-        if self._redacted and isinstance(response.data, Mapping) and self._shows_status(incoming):
-            response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
-        return response
+            return self._core.handle(incoming)
+        if self._opened and self._opens(incoming.op, incoming.path):
+            return self._without_token(incoming)
+        return self._core.role.handle(request, incoming, passed_on=self._between_nodes)
+
+    async def _without_token(self, incoming: Incoming) -> Response:
+        await self._limit(incoming)
+        return await self._core.sealed_api.handle(incoming)
 
     async def _limit(self, incoming: Incoming) -> None:
         """Count a request that does not reach the core against its rate limit. Raises RateLimited."""
@@ -236,56 +241,56 @@ class Edge:
             raise NotFound("the web page is off: to use it, set ui = true in the server's configuration")
         return None
 
-    async def _incoming(self, request: HttpRequest, target: Target, request_id: str) -> Incoming:
-        """Read the body, and combine everything that the core needs to know about a request."""
-        op, path, data = target
-        method, headers = request.method, request.headers
-        options = None if request.known is None else request.known.headers.parsed
-        if options is None:
-            options = RequestHeaders.read(headers)
-            if request.known is not None:
-                request.known.headers.parsed = options
+    def _options(self, request: HttpRequest) -> RequestHeaders:
+        """What the headers of a request say. Raises InvalidRequest."""
+        options = RequestHeaders.read(request.headers)
         if len(options.token) > self._longest_token:
             raise InvalidRequest(
                 f"authentication token exceeds maximum allowed header size of {self._longest_token} bytes "
                 "(max_token_header_size of the server's listener)"
             )
-        arrived = partial(
-            Incoming,
-            request_id,
-            op,
-            path,
-            options.token,
-            headers=headers,
-            wrap_ttl=options.wrap_ttl,
-            remote_address=client_address(request, self._listener),
-            peer_certificates=client_certificates(request, self._listener),
-            peer=request.protocol.peername,
-            namespace=options.namespace,
-        )
-        if path in self._streamed:
+        if request.known is not None:
+            request.known.headers.parsed = options
+        return options
+
+    def _incoming(
+        self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str, data: Mapping[str, Any],
+        **body: Any,
+    ) -> Incoming:  # fmt: skip
+        """Everything that the core needs to know about a request. ``body``: the fields of ``Incoming`` about it."""
+        address, certificates = client_address(request, self._listener), client_certificates(request, self._listener)
+        if target.path in self._streamed:
             request.protocol.has_no_limit = True
-            if op == "update":
-                return arrived(data, content=_arriving(request))
-        if method in _WITH_BODY or (method == "DELETE" and path in self._deleted_by_body):
-            try:
-                request.body = raw = await self._bodies.read(request, arrived)
-            except Refused:
-                return arrived(data, refused=True)
-            if options.media in AS_SENT:
-                return arrived(data, body=raw)
-            try:
-                given = await self._data(raw, method, options.media)
-            except CaveauError:
-                await self._limit(arrived(data))
-                raise
-            if request.share is not None and not self._core.role.forwards:
-                request.body = b""
-            large = len(raw) > jsonpieces.AT_ONCE
-            return arrived({**data, **given} if method == "DELETE" else given, large=large)
-        if request.whole or not request.content.at_eof():
+        return Incoming(
+            id_, target.op, target.path, options.token, data, request.headers, options.wrap_ttl, address, certificates,
+            request.protocol.peername, options.namespace, **body,
+        )  # fmt: skip
+
+    async def _with_body(self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str) -> Incoming:
+        """Like ``_incoming``, for a request whose body has to be read."""
+        op, path, query = target
+        method, media = request.method, options.media
+        arrived = partial(self._incoming, request, target, options, id_)
+        if op == "update" and path in self._streamed:
+            return arrived(query, content=_arriving(request))
+        if method not in _WITH_BODY and not (method == "DELETE" and path in self._deleted_by_body):
+            incoming = arrived(query)
             await self._bodies.discard(request)
-        return arrived(data)
+            return incoming
+        try:
+            request.body = raw = await self._bodies.read(request, partial(arrived, query))
+        except Refused:
+            return arrived(query, refused=True)
+        if media in AS_SENT:
+            return arrived(query, body=raw)
+        try:
+            given = await self._data(raw, method, media)
+        except CaveauError:
+            await self._limit(arrived(query))
+            raise
+        if request.share is not None and not self._core.role.forwards:
+            request.body = b""
+        return arrived({**query, **given} if method == "DELETE" else given, large=len(raw) > jsonpieces.AT_ONCE)
 
     def _opens(self, op: str, path: str) -> bool:
         """Whether this listener answers the request without a token, even if the server is sealed."""

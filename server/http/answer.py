@@ -191,13 +191,12 @@ class Outbox:
 
 def whole(body: bytes) -> bytes:
     """The most common answer: status 200 with JSON."""
-    return b"%bContent-Length: %d\r\n\r\n%b" % (_plain_head(int(time())), len(body), body)
+    return _plain_head(int(time()), len(body)) + body
 
 
-@lru_cache(1)
-def _plain_head(now: int) -> bytes:
-    """The start of this answer, which is the same for one second."""
-    return f"{_HEADS[200]}Date: {_date(now)}\r\n".encode()
+@lru_cache(64)
+def _plain_head(now: int, length: int) -> bytes:
+    return f"{_HEADS[200]}Date: {_date(now)}\r\nContent-Length: {length}\r\n\r\n".encode()
 
 
 @lru_cache(1)

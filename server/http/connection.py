@@ -118,9 +118,14 @@ class Connection(RequestReceiver):
             await self._send_error(request)
             return False
         assert isinstance(request, HttpRequest)
-        self.answering, self._started = True, self.loop.time()
+        self.answering, self._started, self._request = True, self.loop.time(), request
         try:
-            answer = await self._handle(request)
+            try:
+                answer = await self._server.handler(request)
+            except Exception as error:
+                answer = self._failed(request, error)
+            finally:
+                self._request = None
             if (
                 self._discards
                 or self.closes_next
@@ -142,22 +147,16 @@ class Connection(RequestReceiver):
         self.read_on()
         return not self.half_closed or self.next_request is not None
 
-    async def _handle(self, request: HttpRequest) -> Answer:
-        """The answer to a request. Raises ConnectionError if nobody can receive it."""
-        self._request = request
-        try:
-            return await self._server.handler(request)
-        except Exception as error:
-            if isinstance(error, ConnectionError) and self.transport is None:  # the client has disconnected
-                raise
-            _log.error("a request was not handled", exc_info=error)
-            if request.begun:
-                raise ConnectionError("the response has begun") from None
-            answer = errors(500, ["internal error"])
-            answer.force_close()
-            return answer
-        finally:
-            self._request = None
+    def _failed(self, request: HttpRequest, error: Exception) -> Answer:
+        """The answer to a request whose handler has failed. Raises ConnectionError if nobody can receive it."""
+        if isinstance(error, ConnectionError) and self.transport is None:  # the client has disconnected
+            raise error
+        _log.error("a request was not handled", exc_info=error)
+        if request.begun:
+            raise ConnectionError("the response has begun") from None
+        answer = errors(500, ["internal error"])
+        answer.force_close()
+        return answer
 
     async def _send_error(self, error: BadHttp) -> None:
         answer = errors(error.status, error.messages)

@@ -131,13 +131,10 @@ class RequestReceiver(ClientSocket):
         self.next_request = request
         self._wake()
 
-    async def wait(self) -> None:
+    def wait(self) -> asyncio.Future[None]:
         """Wait for the next request, or until the client has disconnected."""
         self._waiter = self.loop.create_future()
-        try:
-            await self._waiter
-        finally:
-            self._waiter = None
+        return self._waiter
 
     def _wake(self) -> None:
         if self._waiter is not None:

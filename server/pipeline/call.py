@@ -42,22 +42,11 @@ class Call:
     def request(self, view: View, hooks: list[AfterCommit] | None = None) -> CoreRequest:
         """The request as its engine sees it."""
         incoming, mount = self.incoming, self.mount
-        req = CoreRequest(
-            incoming.op,
-            self.path,
-            PrefixView(view, mount.prefix),
-            incoming.data,
-            incoming.id,
-            mount.point,
-            remote_address=incoming.remote_address,
-            peer_certificates=incoming.peer_certificates,
-            body=incoming.body,
-            large=incoming.large,
-            incoming=incoming,
-            tenant=self.tenant,
-            mount=mount,
-            root=view,
-        )
+        storage = PrefixView(view, mount.prefix)
+        req = CoreRequest(incoming.op, self.path, storage, incoming.data, incoming.id, mount.point)
+        req.incoming, req.tenant, req.mount, req.root = incoming, self.tenant, mount, view
+        req.remote_address, req.peer_certificates = incoming.remote_address, incoming.peer_certificates
+        req.body, req.large = incoming.body, incoming.large
         if hooks is not None:
             req.after_commit = hooks
             req.intents = self.intents

@@ -90,11 +90,14 @@ class Pipeline:
         self._fetched = metrics.timing("core.fetch_acl_and_token")
         self._checked = metrics.timing("core.check_token")
 
-    async def handle(self, incoming: Incoming) -> Response:
+    def handle(self, incoming: Incoming) -> Awaitable[Response]:
         """Answer a request, and record it if there are audit devices. Raises CaveauError."""
         audit = self._core.audit
         if audit.devices and not self._core.is_public_status(incoming):
-            return await audit.record(self._in_namespace, self._namespaces.root, incoming)
+            return audit.record(self._in_namespace, self._namespaces.root, incoming)
+        return self._unrecorded(incoming)
+
+    async def _unrecorded(self, incoming: Incoming) -> Response:
         response = await self._in_namespace(incoming)
         if incoming.outcome.audit is not None:  # this request has enabled the first device
             record, incoming.outcome.audit = incoming.outcome.audit, None
@@ -127,11 +130,14 @@ class Pipeline:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
                 await admit(self._core.quotas, *await self._namespaces.select(incoming))
 
-    async def _in_namespace(self, incoming: Incoming) -> Response:
-        """Find the namespace, and apply its rate limits."""
+    def _in_namespace(self, incoming: Incoming) -> Awaitable[Response]:
+        """Find the namespace. Most servers have only the root."""
+        if incoming.namespace or self._namespaces:
+            return self._in_selected_namespace(incoming)
+        return self._on_route(self._namespaces.root, incoming)
+
+    async def _in_selected_namespace(self, incoming: Incoming) -> Response:
         namespaces = self._namespaces
-        if not incoming.namespace and not namespaces:  # there is only the root
-            return await self._on_route(namespaces.root, incoming)
         ignores = bool(incoming.namespace) and namespaces.unused
         tenant, incoming = await namespaces.select(incoming)
         if incoming.outcome.audit is not None:

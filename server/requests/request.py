@@ -157,7 +157,13 @@ class CoreRequest(Request):
         return self.acl
 
 
+_unused_ids: list[str] = []
+
+
 def new_request_id() -> str:
-    """A random UUID (RFC 9562, version 4), in half the time of ``uuid4``."""
-    text = os.urandom(16).hex()
-    return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-a{text[17:20]}-{text[20:]}"
+    """A random UUID (RFC 9562, version 4). Many are made at once, because each call to the system lets other threads
+    take the interpreter."""
+    if not _unused_ids:
+        texts = os.urandom(16 * 128).hex(" ", 16).split()
+        _unused_ids.extend([f"{id_[:8]}-{id_[8:12]}-4{id_[13:16]}-a{id_[17:20]}-{id_[20:]}" for id_ in texts])
+    return _unused_ids.pop()

@@ -80,7 +80,7 @@ class TokenStore:
         expiry_index: ExpiryIndex,
         metrics: Metrics,
     ) -> None:
-        self._salt = salt
+        self._keyed = hashlib.blake2b(key=salt, digest_size=KEY_SIZE)
         self._accessors = Accessors(salt)
         self._barrier = barrier
         self._clock = clock
@@ -103,11 +103,9 @@ class TokenStore:
         """The key of a token: a keyed BLAKE2b hash (RFC 7693) with 128 bits in hex, and ``.<id>`` of its namespace."""
         if len(text) > LONGEST_ID:
             text = adopted.id_in(text)
-        try:
-            given = text.encode()
-        except UnicodeEncodeError:  # not a token, but clients can send it
-            given = text.encode("utf-8", "surrogatepass")
-        hashed = hashlib.blake2b(given, key=self._salt, digest_size=KEY_SIZE).hexdigest()
+        keyed = self._keyed.copy()
+        keyed.update(text.encode("utf-8", "surrogatepass"))  # clients can send any text
+        hashed = keyed.hexdigest()
         return f"{hashed}.{id_}" if self._namespaces and (id_ := self.namespace_of(text)) else hashed
 
     def namespace_of(self, text: str) -> str:
