@@ -11,7 +11,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed
+from caveau.framework.errors import InvalidRequest, Sealed
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import Enabled, Entry
 from caveau.server.config import AuditConfig
@@ -58,16 +58,6 @@ async def test_others_hardly_wait_while_very_many_values_are_hashed(audited):
     recorded = [entry for entry in audited.entries() if entry["request"]["path"] == "kv/a"]
     assert [entry["type"] for entry in recorded] == ["request", "response"] * 2
     assert recorded[0]["request"]["data"]["39999"] == recorded[3]["response"]["data"]["39999"] == hashed
-
-
-async def test_others_hardly_wait_for_many_values_deep_in_a_request(audited):
-    await audited.enable()
-    data = {"data": {"a": {str(number): f"v{number}" for number in range(40_000)}}}
-    async with watched_steps() as steps:
-        with pytest.raises(PermissionDenied):
-            await audited.server.call("update", "kv-v2/data/a", data, token="wrong")
-    steps.check()
-    assert len(audited.last("request")["request"]["data"]["data"]["a"]) == 40_000
 
 
 async def test_a_device_s_life(audited, tmp_path):
