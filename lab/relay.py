@@ -21,6 +21,7 @@ from collections.abc import Mapping
 from functools import partial
 from math import inf
 
+from .arrival import Receiver
 from .line import UNANSWERED, Line
 from .owners import owner
 from .shape import Link, Pair
@@ -30,10 +31,11 @@ Route = tuple[str, int, str, int, int, int]
 _FULL = 4 << 20  # bytes that a sender can send over a link that is cut, before it has to wait
 
 
-class End(asyncio.Protocol):
+class End(Receiver):
     """One side of a connection that is relayed. ``open``: where it is while it is."""
 
     def __init__(self, line: Line, open: set[End]) -> None:
+        super().__init__()
         self.line = line
         self._open = open
         self._loop = asyncio.get_running_loop()
@@ -55,6 +57,7 @@ class End(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
+        super().connection_made(transport)
         self._transport = transport
         self.port.set_result(transport.get_extra_info("peername")[1])
         self._open.add(self)
@@ -66,9 +69,9 @@ class End(asyncio.Protocol):
         self._open = open
         open.add(self)
 
-    def data_received(self, data: bytes) -> None:
+    def arrived(self, data: bytes, waited: float = 0.0) -> None:
         """Nothing: the end."""
-        at = self.line.leaves(self._loop.time(), len(data))
+        at = self.line.leaves(self._loop.time() - waited, len(data))
         if at < inf:
             self._loop.call_at(at, self._over, data)
             return
@@ -79,7 +82,8 @@ class End(asyncio.Protocol):
             self._transport.pause_reading()
 
     def connection_lost(self, error: Exception | None) -> None:
-        self.data_received(b"")
+        super().connection_lost(error)
+        self.arrived(b"")
         if not self._held:
             self._open.discard(self)
 
@@ -88,7 +92,7 @@ class End(asyncio.Protocol):
             return
         held, self._held = self._held, deque()
         for data in held:
-            self.data_received(data)
+            self.arrived(data)
         if self._transport is None or self._transport.is_closing():
             self._open.discard(self)
         else:
