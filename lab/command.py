@@ -37,7 +37,7 @@ _FLAGS = (
     Flag("seed", "uint", "Simulate the nodes of an experiment. The same seed gives the same run.", default=1),
     Flag("runs", "uint", "Repeat an experiment this often. With -seed, each run has the next seed.", default=1),
     Flag("program", "string", "Perform an experiment with servers of this program, and clients that ask them: caveau, "
-         "etcd, openbao or vault."),
+         "etcd, openbao or vault. Several of them, as in caveau,etcd, take turns and are compared."),
     Flag("page", "string", "Write a page to this file that shows an experiment on a time line.", placeholder="file"),
     Flag("compare", "bool", "Compare two reports of experiments, made with -format=json."),
     Flag("pictures", "string", "Write pictures and a page with them to this directory.", placeholder="directory"),

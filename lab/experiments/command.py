@@ -6,7 +6,7 @@ import os
 import platform
 import sys
 from collections.abc import Callable, Coroutine
-from contextlib import AbstractAsyncContextManager
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from ...framework.files import decoded
 from .experiment import Experiment
 from .language import Mistakes, read
 from .outcomes import Outcome, summary
-from .report import compared, load, report
+from .report import compared, load, report, side_by_side
 from .run import Run
 from .story import story
 
@@ -52,15 +52,7 @@ def experiment(run: Invocation, place: Callable[[Invocation], tuple[Path, bool]]
         raise CommandError(f"-runs must be from 1 to {_MOST:,}", 1)
     if count > 1 and page:
         raise CommandError("-page shows a single run. Leave out -runs, or choose one of them with -seed", 1)
-    program = run.flags.text("program")
-    simulates = run.flags.given("seed")
-    if program:
-        from ..programs.register import PROGRAMS
-
-        if program not in PROGRAMS:
-            raise CommandError(f"-program must be one of {', '.join(PROGRAMS)}", 1)
-        if simulates:
-            raise CommandError("-seed simulates nodes of Caveau. Leave out -program", 1)
+    simulates, programs = run.flags.given("seed"), _programs(run)
     if simulates and run.flags.on("netem"):
         raise CommandError("-seed simulates the links too. Leave out -netem", 1)
     if simulates:
@@ -71,9 +63,12 @@ def experiment(run: Invocation, place: Callable[[Invocation], tuple[Path, bool]]
             "disk": run.flags.text("disk"),
             "links": "netem" if run.flags.on("netem") else "TCP relays",
         } | _machine()
-        if program:
-            made["program"] = program
-        found, last = _measure(what, program, place(run), count, wait)
+        of_each, last = _measure(what, programs or [""], place(run), count, wait)
+        if len(programs) > 1:
+            return _side_by_side(run, what, made, of_each)
+        (found,) = of_each.values()
+        if programs:
+            made["program"] = programs[0]
     only = last if count == 1 else None
     made_by = report(what, made, found, only)
     if page and only:
@@ -92,6 +87,36 @@ def experiment(run: Invocation, place: Callable[[Invocation], tuple[Path, bool]]
     else:
         run.data(made_by)
     return int(any(outcome.failed for outcome in found))
+
+
+def _programs(run: Invocation) -> list[str]:
+    """Those of ``-program``. Raises CommandError."""
+    if not run.flags.text("program"):
+        return []
+    from ..programs.register import PROGRAMS
+
+    programs = list(dict.fromkeys(name.strip() for name in run.flags.text("program").split(",")))
+    if not PROGRAMS.keys() >= set(programs):
+        raise CommandError(f"-program must be one of {', '.join(PROGRAMS)}, or several with commas between them", 1)
+    if run.flags.given("seed"):
+        raise CommandError("-seed simulates nodes of Caveau. Leave out -program", 1)
+    if len(programs) > 1 and (run.flags.text("page") or run.flags.on("netem")):
+        raise CommandError("-page and -netem are for one program at a time", 1)
+    return programs
+
+
+def _side_by_side(run: Invocation, what: Experiment, made: dict[str, str], of_each: dict[str, list[Outcome]]) -> int:
+    """Show the runs of several programs, and compare the first program with each of the others."""
+    from ..table import outcomes, write
+
+    reports = {name: report(what, made | {"program": name}, found, None) for name, found in of_each.items()}
+    if table := run.flags.text("csv"):
+        write(Path(table), ({"program": name, **row} for name, found in of_each.items() for row in outcomes(found)))
+    if run.table:
+        run.say("\n\n".join(side_by_side(reports)))
+    else:
+        run.data(list(reports.values()))
+    return int(any(outcome.failed for found in of_each.values() for outcome in found))
 
 
 def _simulate(what: Experiment, seed: int, count: int) -> tuple[list[Outcome], Run | None]:
@@ -116,28 +141,36 @@ def _simulate(what: Experiment, seed: int, count: int) -> tuple[list[Outcome], R
 
 
 def _measure(
-    what: Experiment, program: str, place: tuple[Path, bool], count: int, wait: Await
-) -> tuple[list[Outcome], Run | None]:
-    """On real nodes, one run after another. ``program``: whose servers they are, if they are any."""
+    what: Experiment, programs: list[str], place: tuple[Path, bool], count: int, wait: Await
+) -> tuple[dict[str, list[Outcome]], Run | None]:
+    """On real nodes. ``programs``: whose servers they are; "" for nodes without a server. Returns the outcomes of each,
+    and the last run.
+
+    The clusters take turns, because the speed of a machine changes by more than good programs differ.
+    """
     from ..laboratory import cluster, servers
     from .perform import System, perform
 
     disk, netem = place
     runs: list[Run] = []
+    found: dict[str, list[Outcome]] = {program: [] for program in programs}
 
     async def work() -> None:
-        print(f"starting {len(what.nodes)} nodes ...", file=sys.stderr, flush=True)
-        made: AbstractAsyncContextManager[System] = (
-            servers(program, what, disk, netem=netem) if program else cluster(what, disk, netem=netem)
-        )
-        async with made as running:
+        async with AsyncExitStack() as stack:
+            running: dict[str, System] = {}
+            for program in programs:
+                print(
+                    f"starting {len(what.nodes)} nodes {program and f'of {program} '}...", file=sys.stderr, flush=True
+                )
+                made = servers(program, what, disk, netem=netem) if program else cluster(what, disk, netem=netem)
+                running[program] = await stack.enter_async_context(made)
             for number in range(1, count + 1):
                 of = f"run {number} of {count}, " * (count > 1)
-                print(f"{of}{what.end:g} s ...", file=sys.stderr, flush=True)
-                runs[:] = [await perform(what, running)]
-                found.append(Outcome.of(runs[0], number))
+                print(f"{of}{what.end * len(programs):g} s ...", file=sys.stderr, flush=True)
+                for program in programs if number % 2 else reversed(programs):
+                    runs[:] = [await perform(what, running[program])]
+                    found[program].append(Outcome.of(runs[0], number))
 
-    found: list[Outcome] = []
     wait(work())
     return found, runs[0]
 

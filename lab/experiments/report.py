@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -71,7 +72,7 @@ def load(path: Path) -> Report:
     try:
         found = json.loads(decoded(path.read_bytes()))
         settings = dict(found["settings"])
-        runs = [{name: float(value) for name, value in run["measures"].items()} for run in found["runs"]]
+        runs = [{"measures": {name: float(at) for name, at in run["measures"].items()}} for run in found["runs"]]
         if not runs:
             raise ValueError("it has no runs")
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -86,10 +87,29 @@ def compared(first: Report, second: Report) -> list[str]:
         for name in {**first["settings"], **second["settings"]}
         if first["settings"].get(name) != second["settings"].get(name)
     ]
-    everywhere = [name for name in MEASURES if all(name in run for run in first["runs"] + second["runs"])]
-    groups = [{name: [run[name] for run in each["runs"]] for name in everywhere} for each in (first, second)]
+    different = "What is different:\n" + "\n".join(settings) if settings else ""
+    return [
+        part for part in (different, _differences({"first": first, "second": second}), *_method(first, second)) if part
+    ]
+
+
+def side_by_side(reports: Mapping[str, Report]) -> list[str]:
+    """Paragraphs: how each of the other programs differs from the first one, and which runs have failed."""
+    (name, first), *others = reports.items()
+    parts = [first["title"], *(_differences({name: first, other: second}) for other, second in others)]
+    for program, each in reports.items():
+        failed = Counter(what for run in each["runs"] for what in set(run["failed"]))
+        parts += [f"{program} fails in {count} of {len(each['runs'])} runs: {what}" for what, count in failed.items()]
+    return [part for part in (*parts, *_method(first, first)) if part]
+
+
+def _differences(both: Mapping[str, Report]) -> str:
+    """A table with the measures of two reports, by their headings."""
+    runs = [[run["measures"] for run in each["runs"]] for each in both.values()]
+    everywhere = [name for name in MEASURES if all(name in run for each in runs for run in each)]
+    groups = [{name: [run[name] for run in each] for name in everywhere} for each in runs]
     differences = compare(*groups)
-    rows = [f"    {'median of':<14}{'first':>10}{'second':>10}"]
+    rows = [f"    {'median of':<14}" + "".join(f"{heading:>10}" for heading in both)]
     for name, difference in differences.items():
         medians = [quantile(group[name], 0.5) for group in groups]
         if difference.real:
@@ -99,9 +119,11 @@ def compared(first: Report, second: Report) -> list[str]:
             what = "may be chance" if medians[0] != medians[1] else ""
         shown = "".join(f"{figure(name, median):>10}" for median in medians)
         rows.append(f"    {name:<14}{shown}   {what}".rstrip())
+    return "\n".join(rows)
+
+
+def _method(first: Report, second: Report) -> list[str]:
     counts = [len(each["runs"]) for each in (first, second)]
-    parts = ["What is different:\n" + "\n".join(settings) if settings else "", "\n".join(rows)]
-    if min(counts) < ENOUGH:
-        parts.append(f"With {counts[0]} and {counts[1]} runs, chance can explain any difference. Add -runs=20.")
-    parts.append(METHOD)
-    return [part for part in parts if part]
+    if min(counts) >= ENOUGH:
+        return [METHOD]
+    return [f"With {counts[0]} and {counts[1]} runs, chance can explain any difference. Add -runs=20.", METHOD]

@@ -38,6 +38,7 @@ class Servers:
         self._leader, self._leads, self._term = 0, 0.0, 0
         self._turn = object()  # the clients that are to go on
         self._tasks: set[asyncio.Task[None]] = set()
+        self._watching: asyncio.Task[None] | None = None  # only during an experiment: other clusters may have one
         self._starting: dict[int, asyncio.Task[None]] = {}
         self._keys: dict[int, str] = {}  # where the last acknowledged write of each writer is
         self._rows: list[tuple[Any, ...]] = []
@@ -48,7 +49,6 @@ class Servers:
             await self._launch(number)
         async with _limited("do not form a cluster"):
             await _first(self._form(), *(self._ended(number) for number in range(len(self.nodes))))
-        self._begin(self._watch())
 
     async def stop(self) -> None:
         for task in (*self._tasks, *self._starting.values()):
@@ -111,6 +111,9 @@ class Servers:
             for number in range(len(self.nodes)):
                 await self._served(number)
             await self._find_leader()
+        if self._watching is not None:
+            self._watching.cancel()
+            self._watching = None
         # Programs choose who leads, so the names change places instead.
         at = self._order.index(self._leader)
         self._order[0], self._order[at] = self._order[at], self._order[0]
@@ -138,6 +141,7 @@ class Servers:
     # What experiments change
 
     async def link(self, links: Mapping[tuple[str, str], Link]) -> None:
+        self._watching = self._watching or self._begin(self._watch())
         await self._network.change({(self._number(a), self._number(b)): link for (a, b), link in links.items()})
 
     async def slow(self, delays: Mapping[str, float]) -> None:
@@ -182,10 +186,11 @@ class Servers:
                 for number in range(read.first, read.last + 1):
                     self._begin(self._read(number, self._number(node), read, self._turn))
 
-    def _begin(self, client: Coroutine[None, None, None]) -> None:
+    def _begin(self, client: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(client)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     async def _write(self, number: int, writers: Writers, turn: object) -> None:
         """After an attempt that failed, it uses another key, because this attempt may still take effect at any time."""

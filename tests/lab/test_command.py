@@ -202,6 +202,8 @@ def states(*which: object) -> dict[int, str]:
         (["-program=etcd"], "-program is for experiments"),
         (["-program=zookeeper", "fine.txt"], "-program must be one of caveau, etcd, openbao, vault"),
         (["-program=etcd", "-seed=1", "fine.txt"], "Leave out -program"),
+        (["-program=etcd,", "fine.txt"], "or several with commas between them"),
+        (["-program=caveau,etcd", "-page=a.html", "fine.txt"], "-page and -netem are for one program at a time"),
         (["-netem", "-seed=1", "fine.txt"], "Leave out -netem"),
         (["-compare", "fine.txt"], "-compare needs two reports"),
         (["-compare", "fine.txt", "fine.txt"], "fine.txt is not the report of an experiment"),

@@ -104,6 +104,21 @@ def test_a_server_that_cannot_start(monkeypatch, tmp_path):
 
 
 @pytest.mark.slow
+def test_programs_take_turns_and_are_compared(capsys, tmp_path):
+    if shutil.which("etcd") is None:
+        pytest.skip("etcd is not installed")
+    file, table = tmp_path / "short.txt", tmp_path / "runs.csv"
+    file.write_text("at 100ms: end\nexpect elections > 5\n")
+    assert main(["lab", "-program=caveau, etcd", "-runs=2", f"-disk={tmp_path}", f"-csv={table}", str(file)]) == 1
+    shown = capsys.readouterr().out
+    assert ["median", "of", "caveau", "etcd"] in [line.split() for line in shown.splitlines()]
+    assert "etcd fails in 2 of 2 runs: expect elections > 5" in shown
+    assert "With 2 and 2 runs, chance can explain any difference" in shown
+    rows = [line.split(",")[:2] for line in table.read_text().splitlines()]
+    assert rows == [["program", "run"], ["caveau", "1"], ["caveau", "2"], ["etcd", "1"], ["etcd", "2"]]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("program", ["caveau", "etcd"])
 def test_a_real_cluster(capsys, tmp_path, program):
     if program == "etcd" and shutil.which("etcd") is None:
