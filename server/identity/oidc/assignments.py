@@ -9,7 +9,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
 from ..records import Profile
-from .base import Name, OidcEngine, changes
+from .base import Name, OidcEngine, changes, check_unused
 from .records import ANY, Assignment, Client
 
 
@@ -31,19 +31,14 @@ class AssignmentRoutes(OidcEngine):
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'deletion of assignment "{p.name}" not allowed')
         clients = self.oidc.clients.items(req.storage)
-        if users := [name async for name, client in clients if p.name in client.assignments]:
-            raise InvalidRequest(
-                f'unable to delete assignment "{p.name}" because it is currently referenced by these clients: '
-                + ", ".join(users)
-            )
+        users = [name async for name, client in clients if p.name in client.assignments]
+        check_unused("assignment", p.name, "clients", users)
         self.oidc.assignments.delete(req.storage, p.name)
 
     async def is_assigned(self, view: ReadView, client: Client, identity: Profile) -> bool:
         """Whether the entity may log in to the client, directly or as a member of a group."""
         for name in client.assignments:
-            assignment = await self.oidc.assignments.get(view, name)
-            if assignment is None:
-                continue
+            assignment = await self.oidc.assignments.get(view, name) or Assignment()
             if ANY in assignment.entity_ids or identity.id in assignment.entity_ids:
                 return True
             if any(group.id in assignment.group_ids for group in identity.groups):

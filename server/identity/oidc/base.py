@@ -106,6 +106,21 @@ def address(req: CoreRequest, base: str, path: str, root: str = "v1") -> str:
     return f"{(base or req.tenant.core.config.api_addr).rstrip('/')}/{middle}{req.mount_point}oidc{path}"
 
 
+def check_unused(kind: str, name: str, kind_of_users: str, users: list[str]) -> None:
+    """Raises InvalidRequest if something that is to be deleted still has ``users``."""
+    if users:
+        raise InvalidRequest(
+            f'unable to delete {kind} "{name}" because it is currently referenced by these {kind_of_users}: '
+            + ", ".join(users)
+        )
+
+
+def basic_claims(req: CoreRequest, issuer: str, subject: str, audience: str, now: float, ttl: int) -> dict[str, Any]:
+    """The claims that all signed tokens have (RFC 7519 section 4.1)."""
+    times = {"iat": int(now), "exp": int(now) + ttl}
+    return {"iss": issuer, "namespace": req.tenant.namespace.id, "sub": subject, "aud": audience, **times}
+
+
 def changes(p: Name) -> dict[str, Any]:
     """The parameters that a request sets, by name. Lists are sorted and have no duplicates."""
     given = {name: getattr(p, name) for name in p.given - {"name"}}

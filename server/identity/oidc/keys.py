@@ -17,7 +17,7 @@ from ....framework.wire import SECONDS
 from ...expiry.expiry_index import is_over
 from ...requests.request import CoreRequest
 from . import signing
-from .base import Name, OidcEngine
+from .base import Name, OidcEngine, check_unused
 from .records import Key
 
 ROTATION = "oidc-key"
@@ -64,11 +64,7 @@ class KeyRoutes(OidcEngine):
         if p.name in self.oidc.keys.builtin:
             raise InvalidRequest(f'deletion of key "{p.name}" not allowed')
         for kind in ("roles", "clients"):
-            if users := await self.users(req.storage, p.name, kind):
-                raise InvalidRequest(
-                    f'unable to delete key "{p.name}" because it is currently referenced by these {kind}: '
-                    + ", ".join(users)
-                )
+            check_unused("key", p.name, kind, await self.users(req.storage, p.name, kind))
         if (key := await self.oidc.keys.get(req.storage, p.name)) is not None:
             req.tenant.expiry.remove(req.root, key.next_rotation, ROTATION, p.name)
             self.oidc.keys.delete(req.storage, p.name)

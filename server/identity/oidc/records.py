@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any, Self
+from typing import Annotated, Self
 
 import orjson
 
@@ -15,7 +15,7 @@ from ....framework import Field
 from ....framework.folder import Folder
 from ....framework.records import dataclass
 from ....framework.settings import Settings
-from ....framework.stored_record import from_stored
+from ....framework.stored_record import from_stored, tuples
 from ....framework.wire import SECONDS
 from .signing import Pair
 
@@ -40,10 +40,9 @@ class Key(Settings):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
-        values: dict[str, Any] = orjson.loads(raw)
+        values = tuples(orjson.loads(raw))
         for name in ("signing", "following"):
             values[name] = values[name] and from_stored(Pair, values[name])
-        values["allowed_client_ids"] = tuple(values["allowed_client_ids"])
         values["retired"] = tuple((until, jwk) for until, jwk in values["retired"])
         return from_stored(cls, values)
 

@@ -14,7 +14,7 @@ from ....framework.errors import InvalidRequest
 from ...requests.request import CoreRequest
 from ...tokens.tokens import random_id
 from . import signing, template
-from .base import Name, changes
+from .base import Name, basic_claims, changes
 from .keys import KeyRoutes
 from .records import Role
 from .wellknown import WellKnownRoutes
@@ -76,20 +76,11 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
             raise InvalidRequest(
                 f'the key "{role.key}" does not list the client ID of the role "{p.name}" as an allowed client ID'
             )
-        if not req.caller.entity_id:
-            raise InvalidRequest("no entity associated with the request's token")
-        identity = await self.identity(req, req.caller.entity_id)
+        identity = await self.identity(req, req.caller.entity_id) if req.caller.entity_id else None
         if identity is None:
             raise InvalidRequest("no entity associated with the request's token")
         now = self.clock.time()
-        claims = {
-            "iss": await self.issuer(req),
-            "namespace": req.tenant.namespace.id,
-            "sub": identity.id,
-            "aud": role.client_id,
-            "iat": int(now),
-            "exp": int(now) + role.ttl,
-        }
+        claims = basic_claims(req, await self.issuer(req), identity.id, role.client_id, now, role.ttl)
         try:
             claims = template.render(role.template, identity, now) | claims
         except InvalidRequest as error:  # the template was valid when it was written

@@ -13,7 +13,7 @@ from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
 from ..records import Profile
 from . import template
-from .base import Name, OidcEngine
+from .base import Name, OidcEngine, Refusal, check_unused
 from .records import Scope
 
 OPENID = "openid"
@@ -37,11 +37,8 @@ class ScopeRoutes(OidcEngine):
     async def delete_oidc_scope(self, req: CoreRequest, p: Name) -> None:
         """Delete a scope. No provider may support it."""
         providers = self.oidc.providers.items(req.storage)
-        if users := [name async for name, provider in providers if p.name in provider.scopes_supported]:
-            raise InvalidRequest(
-                f'unable to delete scope "{p.name}" because it is currently referenced by these providers: '
-                + ", ".join(users)
-            )
+        users = [name async for name, provider in providers if p.name in provider.scopes_supported]
+        check_unused("scope", p.name, "providers", users)
         self.oidc.scopes.delete(req.storage, p.name)
 
     async def conflicts(self, view: ReadView, scopes: Iterable[str]) -> list[tuple[str, str, str]]:
@@ -56,10 +53,12 @@ class ScopeRoutes(OidcEngine):
         return found
 
     async def scope_claims(self, view: ReadView, scopes: Iterable[str], identity: Profile) -> dict[str, Any]:
-        """The claims of some scopes for an entity. Raises InvalidRequest."""
+        """The claims of some scopes for an entity. Raises Refusal."""
         claims: dict[str, Any] = {}
         for name in scopes:
-            scope = await self.oidc.scopes.get(view, name)
-            if scope is not None:
+            scope = await self.oidc.scopes.get(view, name) or Scope()
+            try:
                 claims |= template.render(scope.template, identity, self.clock.time())
+            except InvalidRequest as error:
+                raise Refusal("invalid_request", str(error)) from None
         return claims

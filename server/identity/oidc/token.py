@@ -15,13 +15,12 @@ from typing import Annotated, Any, Final
 
 from ....framework import Field, Response, read, update
 from ....framework.base64text import for_url
-from ....framework.errors import InvalidRequest
 from ...requests.request import CoreRequest
 from ...tokens.tokens import TokenEntry
 from ..records import Profile
 from . import signing
 from .authorize import AuthorizeRoutes
-from .base import Name, Refusal
+from .base import Name, Refusal, basic_claims
 from .clients import CONFIDENTIAL
 from .providers import provider_issuer
 from .records import Client, Code, Key, Provider
@@ -110,21 +109,12 @@ class TokenRoutes(AuthorizeRoutes):
                 f'found scopes with conflicting top-level claim: claim "{claim}" in scopes "{one}", "{two}"',
             )
         now = self.clock.time()
-        try:
-            claims = await self.scope_claims(req.storage, code.scopes, identity)
-        except InvalidRequest as error:
-            raise Refusal("invalid_request", str(error)) from None
+        claims = await self.scope_claims(req.storage, code.scopes, identity)
         access_token, lifetime = await _access_token(req, p, client, code, identity, now)
-        claims |= {
-            "iss": provider_issuer(req, p.name, provider),
-            "namespace": req.tenant.namespace.id,
-            "sub": identity.id,
-            "aud": client.client_id,
-            "iat": int(now),
-            "exp": int(now) + client.id_token_ttl,
-            "at_hash": signing.half_hash(key.algorithm, access_token),
-            "c_hash": signing.half_hash(key.algorithm, p.code),
-        }
+        issuer = provider_issuer(req, p.name, provider)
+        claims |= basic_claims(req, issuer, identity.id, client.client_id, now, client.id_token_ttl)
+        claims["at_hash"] = signing.half_hash(key.algorithm, access_token)
+        claims["c_hash"] = signing.half_hash(key.algorithm, p.code)
         if code.nonce:
             claims["nonce"] = code.nonce
         if code.auth_time:
@@ -142,16 +132,9 @@ class TokenRoutes(AuthorizeRoutes):
         """A token for the application itself (RFC 6749 section 4.4), in the format of RFC 9068."""
         if OPENID not in p.scope.split():
             raise Refusal("invalid_request", f'scope parameter must contain the "{OPENID}" value')
-        now = int(self.clock.time())
-        claims = {
-            "iss": provider_issuer(req, p.name, provider),
-            "namespace": req.tenant.namespace.id,
-            "sub": client.client_id,
-            "aud": client.client_id,
-            "iat": now,
-            "exp": now + client.access_token_ttl,
-            "jti": str(uuid.uuid4()),
-        }
+        issuer, now = provider_issuer(req, p.name, provider), self.clock.time()
+        claims = basic_claims(req, issuer, client.client_id, client.client_id, now, client.access_token_ttl)
+        claims["jti"] = str(uuid.uuid4())
         return {
             "access_token": await _signed(key, claims),
             "expires_in": client.access_token_ttl,
@@ -192,10 +175,7 @@ class TokenRoutes(AuthorizeRoutes):
         if not await self.is_assigned(req.storage, client, identity):
             raise Refusal("access_denied", "identity entity not authorized by client assignment")
         scopes = [scope for scope in req.token.meta["scopes"].split() if scope in provider.scopes_supported]
-        try:
-            return await self.scope_claims(req.storage, scopes, identity) | {"sub": identity.id}
-        except InvalidRequest as error:
-            raise Refusal("invalid_request", str(error)) from None
+        return await self.scope_claims(req.storage, scopes, identity) | {"sub": identity.id}
 
 
 def _path(provider: str) -> str:
