@@ -86,12 +86,9 @@ class AliasRoutes(Engine):
             mount_accessor=p.mount_accessor or old.mount_accessor,
             custom_metadata=old.custom_metadata if custom is None else custom,
         )
-        target = owner
-        if p.canonical_id not in ("", owner.id):
-            found = await entities.get(view, p.canonical_id)
-            if found is None:
-                raise InvalidRequest("given 'canonical_id' is not associated with an entity")
-            target = found
+        target = owner if p.canonical_id in ("", owner.id) else await entities.get(view, p.canonical_id)
+        if target is None:
+            raise InvalidRequest("given 'canonical_id' is not associated with an entity")
         if alias == old and target.id == owner.id:
             return None
         there = target.alias_on(alias.mount_accessor)

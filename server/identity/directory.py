@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import TypeVar
 
@@ -55,24 +56,22 @@ class Directory(Folder[T]):
     def save(self, view: View, new: T, old: T | None = None) -> None:
         """Store an entity or group, and what points to it. ``old`` is the previous version."""
         self.put(view, new.id, new)
-        before, after = [] if old is None else self._pointers(old), self._pointers(new)
-        for pointer in before:
-            if pointer not in after:
-                view.delete(pointer)
-        for pointer in after:
-            if pointer not in before:
-                view.put(pointer, new.id.encode())
+        before, after = set() if old is None else self._pointers(old), self._pointers(new)
+        for pointer in before - after:
+            view.delete(pointer)
+        for pointer in after - before:
+            view.put(pointer, new.id.encode())
 
     def remove(self, view: View, record: T) -> None:
         self.delete(view, record.id)
         for pointer in self._pointers(record):
             view.delete(pointer)
 
-    def _pointers(self, record: T) -> list[str]:
+    def _pointers(self, record: T) -> set[str]:
         """The keys that have the id of an entity or group as their value."""
-        found = [self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)]
+        found = {self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)}
         for alias in record.aliases:
-            found += self._aliases + alias.id, f"{self._alias_names}{alias.mount_accessor}/{name_key(alias.name)}"
+            found |= {self._aliases + alias.id, f"{self._alias_names}{alias.mount_accessor}/{name_key(alias.name)}"}
         return found
 
 
@@ -151,18 +150,15 @@ class GroupStore(Directory[Group]):
                 self.save(view, replace(below, parents=parents, modify_index=below.modify_index + 1), below)
         return replace(group, member_groups=member_groups)
 
-    async def is_above(self, view: ReadView, group_id: str, other: str) -> bool:
-        """Whether ``other`` is a direct or indirect parent of ``group_id``."""
-        seen = {group_id}
-        waiting = [group_id]
+    async def with_parents(self, view: ReadView, ids: Iterable[str]) -> dict[str, Group]:
+        """These groups and their direct and indirect parents, by id."""
+        groups: dict[str, Group] = {}
+        waiting = list(ids)
         for id_ in waiting:  # grows during the loop
-            group = await self.get(view, id_)
-            fresh = [] if group is None else [parent for parent in group.parents if parent not in seen]
-            if other in fresh:
-                return True
-            seen.update(fresh)
-            waiting += fresh
-        return False
+            if id_ not in groups and (group := await self.get(view, id_)) is not None:
+                groups[id_] = group
+                waiting += group.parents
+        return groups
 
 
 def _without(ids: tuple[str, ...], id_: str) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
+from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.wire import ANY_CASE
 from ..requests.request import CoreRequest
 from .base import METADATA, IdOrName, LookupParams, Mounts, given_fields, look_up, to_change
@@ -110,20 +110,20 @@ async def _fill(req: CoreRequest, group: Group, wanted: set[str]) -> None:
 async def _nest(req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
     """Replace the groups in a group. Raises InvalidRequest if one does not exist, or contains the group itself."""
     groups, view = req.tenant.identity.groups, req.root
+    above = await groups.with_parents(view, group.parents)
     for id_ in member_groups:
         if id_ == group.id:
             raise MultipleErrors(f'member group ID "{id_[:64]}" is same as the ID of the group')
         if await groups.get(view, id_) is None:
             raise MultipleErrors(f'invalid member group ID "{id_[:64]}"')
-        if await groups.is_above(view, group.id, id_):
+        if id_ in above:
             raise InvalidRequest(f'cyclic relationship detected for member group ID "{id_}"')
     return await groups.nest(view, group, member_groups)
 
 
 async def shown(req: CoreRequest, group: Group | None) -> dict[str, Any]:
     """A group in the format of answers. Raises NotFound if there is none."""
-    if group is None:
-        raise NotFound
+    group = existing(group)
     alias: dict[str, Any] = {}
     if group.alias is not None:
         alias = Mounts(req).alias(group.alias, group.id)

@@ -82,15 +82,14 @@ def _clashes(into: Entity, others: Iterable[Entity]) -> list[Clash]:
 
 
 def _loser(mine: Alias, theirs: Alias, kept: frozenset[str]) -> Alias:
-    wanted = [alias for alias in (mine, theirs) if alias.id in kept]
-    if not wanted:
+    if mine.id not in kept and theirs.id not in kept:
         raise InvalidRequest(
             "conflicting mount accessors in following alias IDs and neither were present in "
             f"conflicting_alias_ids_to_keep: {theirs.id}, {mine.id}"
         )
-    if len(wanted) == 2:
+    if mine.id in kept and theirs.id in kept:
         raise InvalidRequest(f"only one of the conflicting alias IDs can be kept: {theirs.id}, {mine.id}")
-    return theirs if wanted[0] is mine else mine
+    return theirs if mine.id in kept else mine
 
 
 def _refusal(req: CoreRequest, into: Entity, clashes: list[Clash]) -> Response:

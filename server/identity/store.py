@@ -30,7 +30,7 @@ from ...storage.transaction import on_commit
 from ..mounts.mounts import MountEntry
 from .directory import Directory, GroupStore
 from .mfa.store import MfaStore
-from .records import EXTERNAL, Alias, Entity, Group, Profile, new_id
+from .records import EXTERNAL, Alias, Entity, Profile, new_id
 
 _REMEMBERED = 2000  # number of cached profiles; each also caches a part of its tokens' ACLs
 
@@ -108,12 +108,7 @@ class IdentityStore:
         if entity is None:
             return None, read.entries
         direct = await self.groups.of_entity(read, entity.id)
-        groups: dict[str, Group] = {}
-        waiting = list(direct)
-        for id_ in waiting:  # grows during the loop
-            if id_ not in groups and (group := await self.groups.get(read, id_)) is not None:
-                groups[id_] = group
-                waiting += group.parents
+        groups = await self.groups.with_parents(read, direct)
         return Profile.of(entity, groups, direct), read.entries
 
     async def login(
@@ -164,18 +159,15 @@ class IdentityStore:
 
     async def refresh_groups(self, txn: View, mount: MountEntry, entity_id: str, group_aliases: Iterable[str]) -> None:
         """Set the external groups of an entity for this mount, given their names there."""
-        names = list(group_aliases)
         now = await self.groups.of_entity(txn, entity_id)
-        if not names and not now:
-            return
-        wanted = {group.id: group for name in names if (group := await self.groups.by_alias(txn, mount.accessor, name))}
+        named = [await self.groups.by_alias(txn, mount.accessor, name) for name in group_aliases]
+        wanted = {group.id for group in named if group is not None}
         for id_ in now:
             group = await self.groups.get(txn, id_)
             if id_ not in wanted and group and group.alias and group.alias.mount_accessor == mount.accessor:
                 await self.groups.leave(txn, id_, entity_id)
-        for id_ in wanted:
-            if id_ not in now:
-                await self.groups.join(txn, id_, entity_id)
+        for id_ in wanted.difference(now):
+            await self.groups.join(txn, id_, entity_id)
 
     # Changes
 
