@@ -30,17 +30,14 @@ async def confirm(settings: DuoSettings, user: str, passcode: str, address: str)
     """Verify a passcode, or let the user confirm a push. Raises Refused."""
     if settings.use_passcode and not passcode:
         raise Refused("failed to get passcode")
-    known = await _post(settings, "/auth/v2/preauth", {"username": user, "ipaddr": address})
-    match known.get("result"):
-        case "allow":  # this user has a bypass in Duo
-            return
-        case "auth":
-            pass
-        case "enroll":
-            raise Refused("the user is not enrolled in Duo")
-        case _:
-            raise Refused("Duo denies access")
     params = {"username": user, "ipaddr": address}
+    known = await _post(settings, "/auth/v2/preauth", params)
+    if known.get("result") == "allow":  # this user has a bypass in Duo
+        return
+    if known.get("result") == "enroll":
+        raise Refused("the user is not enrolled in Duo")
+    if known.get("result") != "auth":
+        raise Refused("Duo denies access")
     if settings.use_passcode:
         params |= {"factor": "passcode", "passcode": passcode}
     else:

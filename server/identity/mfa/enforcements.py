@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Annotated, Any
 
 from ....framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
@@ -67,13 +67,10 @@ async def _check_targets(req: CoreRequest, given: dict[str, tuple[str, ...]]) ->
     """Raises InvalidRequest if one of the given targets does not exist."""
     identity = req.tenant.identity
     mounts = [mount.entry for mount in req.tenant.router if mount.entry.table == "auth"]
-    accessors, types = {each.accessor for each in mounts}, {each.type.removeprefix("ns_") for each in mounts}
-    for name, known, what in (
-        ("auth_method_accessors", accessors, "auth method accessors provided is invalid"),
-        ("auth_method_types", types, "auth method types provided is invalid"),
-    ):
-        if not known.issuperset(given.get(name, ())):
-            raise InvalidRequest(f"one of the {what}")
+    if not {each.accessor for each in mounts}.issuperset(given.get("auth_method_accessors", ())):
+        raise InvalidRequest("one of the auth method accessors provided is invalid")
+    if not {each.type.removeprefix("ns_") for each in mounts}.issuperset(given.get("auth_method_types", ())):
+        raise InvalidRequest("one of the auth method types provided is invalid")
     for id_ in given.get("identity_group_ids", ()):
         if await identity.groups.get(req.root, id_) is None:
             raise InvalidRequest("one of the provided group ids doesn't exist")
@@ -83,7 +80,7 @@ async def _check_targets(req: CoreRequest, given: dict[str, tuple[str, ...]]) ->
 
 
 def _shown(namespace: Namespace, enforcement: Enforcement) -> dict[str, Any]:
-    shown = {name: getattr(enforcement, name) for name in enforcement.__dataclass_fields__}
+    shown = asdict(enforcement)
     if not enforcement.with_key_only:
         del shown["with_key_only"]  # as Vault, which does not have it
     return shown | {"namespace_id": namespace.id, "namespace_path": namespace.path}

@@ -12,6 +12,7 @@ from ....framework.storage import View
 from ....storage.store import Store
 from ...policy.templating import render
 from ..records import Profile
+from . import duo, okta, pingid
 from .records import DuoSettings, Method, OktaSettings, PingIdSettings, TotpSettings
 from .remote import Refused
 from .store import MfaStore
@@ -118,17 +119,11 @@ class Given:
         try:
             match settings:
                 case DuoSettings():
-                    from .duo import confirm as ask_duo
-
-                    await ask_duo(settings, user, code, self.address)
+                    await duo.confirm(settings, user, code, self.address)
                 case OktaSettings():
-                    from .okta import confirm as ask_okta
-
-                    await ask_okta(settings, user)
+                    await okta.confirm(settings, user)
                 case PingIdSettings():
-                    from .pingid import confirm as ask_pingid
-
-                    await ask_pingid(settings, user, self.factors.clock.time())
+                    await pingid.confirm(settings, user, self.factors.clock.time())
         finally:
             self.factors.asking.discard(key)
 

@@ -55,11 +55,10 @@ class Pending:
     expires: float
     warnings: Sequence[str]
 
-    def is_of(self, other: Pending) -> bool:
-        """Whether both logins come from the same client."""
-        return (self.entity_id, self.auth.alias_name, self.mount.entry.accessor) == (
-            other.entity_id, other.auth.alias_name, other.mount.entry.accessor,
-        )  # fmt: skip
+    @property
+    def client(self) -> tuple[str, str, str]:
+        """What all logins of the same client have in common."""
+        return self.entity_id, self.auth.alias_name, self.mount.entry.accessor
 
 
 class LoginMfa:
@@ -112,7 +111,7 @@ class LoginMfa:
             return {"type": "", "id": id_}
         method = found[1]
         told: dict[str, Any] = {"type": method.kind, "id": id_}
-        if method.settings.uses_passcode:
+        if method.settings.use_passcode:
             told["uses_passcode"] = True
         if method.name:
             told["name"] = method.name
@@ -122,7 +121,7 @@ class LoginMfa:
         now = self._clock.time()
         for id_ in [id_ for id_, other in self._pending.items() if other.expires <= now]:
             del self._pending[id_]
-        same = [id_ for id_, other in self._pending.items() if other.is_of(pending)]
+        same = [id_ for id_, other in self._pending.items() if other.client == pending.client]
         if len(same) >= _KEPT_OF_ONE:
             del self._pending[same[0]]
         elif len(self._pending) >= _KEPT:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ....framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
-from ....framework.errors import InvalidRequest, NotFound, UnsupportedOperation, existing
+from ....framework.errors import InvalidRequest, UnsupportedOperation, existing
 from ....framework.totp import LARGEST_KEY, Totp, decode_key, show_key
 from ....storage.clearing import clear
 from ...mounts.layout import Namespace
@@ -189,9 +189,7 @@ class MethodRoutes(Engine):
 
 async def _save(req: CoreRequest, p: MethodParams, settings: Settings) -> dict[str, Any] | None:
     store = req.tenant.identity.mfa
-    old = await store.methods.get(req.root, p.method_id) if p.method_id else None
-    if p.method_id and old is None:
-        raise NotFound
+    old = existing(await store.methods.get(req.root, p.method_id)) if p.method_id else None
     named = {each.name: each async for _, each in store.methods.items(req.root) if each.name}.get(p.method_name)
     if old is not None and named is not None and named.id != old.id:
         raise InvalidRequest(f"a login MFA method configuration with the method name {p.method_name} already exists")
@@ -219,7 +217,7 @@ def _check_kind(req: CoreRequest, method: Method) -> None:
 
 def _shown(namespace: Namespace, method: Method) -> dict[str, Any]:
     return {"id": method.id, "name": method.name, "namespace_id": namespace.id, "namespace_path": namespace.path,
-            "type": method.kind, **method.settings.shown()}  # fmt: skip
+            "type": method.kind, **method.settings.wire()}  # fmt: skip
 
 
 async def _generate(req: CoreRequest, method_id: str, entity_id: str, *, store: bool = True, key: str = "") -> Response:

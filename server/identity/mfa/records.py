@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, field
+from dataclasses import field
 from typing import Annotated, Any, ClassVar, Self
 
 import orjson
@@ -26,7 +26,7 @@ class TotpSettings(StoredSettings):
     """Codes of an authenticator app (RFC 6238)."""
 
     kind: ClassVar[str] = "totp"
-    uses_passcode: ClassVar[bool] = True
+    use_passcode: ClassVar[bool] = True
 
     issuer: Annotated[str, Field("Name of the issuer, as shown in apps.")] = ""
     period: Annotated[int, Field("How long a code is valid.", SECONDS)] = 30
@@ -52,9 +52,6 @@ class TotpSettings(StoredSettings):
             if wrong:
                 raise InvalidRequest(problem)
 
-    def shown(self) -> dict[str, Any]:
-        return asdict(self)
-
 
 @dataclass(frozen=True, slots=True)
 class DuoSettings(StoredSettings):
@@ -67,11 +64,7 @@ class DuoSettings(StoredSettings):
     use_passcode: Annotated[bool, Field("Whether users enter a passcode instead of confirming a push.")] = False
     username_format: _UserName = ""
 
-    @property
-    def uses_passcode(self) -> bool:
-        return self.use_passcode
-
-    def shown(self) -> dict[str, Any]:
+    def wire(self) -> dict[str, Any]:
         return {"api_hostname": self.api_hostname, "mount_accessor": "", "pushinfo": self.push_info,
                 "use_passcode": self.use_passcode, "username_format": self.username_format}  # fmt: skip
 
@@ -81,7 +74,7 @@ class OktaSettings(StoredSettings):
     """``production`` is the older way to choose the address; None if ``base_url`` is used."""
 
     kind: ClassVar[str] = "okta"
-    uses_passcode: ClassVar[bool] = False
+    use_passcode: ClassVar[bool] = False
 
     org_name: Annotated[str, Field("Name of the organisation: the first part of its host name.")] = ""
     api_token: Annotated[str, Field("API token.", sensitive=True)] = field(default="", repr=False)
@@ -92,7 +85,7 @@ class OktaSettings(StoredSettings):
     primary_email: Annotated[bool, Field("Whether user names are primary e-mail addresses.")] = False
     username_format: _UserName = ""
 
-    def shown(self) -> dict[str, Any]:
+    def wire(self) -> dict[str, Any]:
         where: dict[str, Any] = {"base_url": self.base_url} if self.production is None else {
             "production": self.production
         }  # fmt: skip
@@ -104,7 +97,7 @@ class PingIdSettings(StoredSettings):
     """The settings file of a PingID organisation. ``use_base64_key`` signs requests and answers."""
 
     kind: ClassVar[str] = "pingid"
-    uses_passcode: ClassVar[bool] = False
+    use_passcode: ClassVar[bool] = False
 
     use_base64_key: str = field(default="", repr=False)
     use_signature: bool = False
@@ -115,7 +108,7 @@ class PingIdSettings(StoredSettings):
     authenticator_url: str = ""
     username_format: _UserName = ""
 
-    def shown(self) -> dict[str, Any]:
+    def wire(self) -> dict[str, Any]:
         return {"use_signature": self.use_signature, "idp_url": self.idp_url, "org_alias": self.org_alias,
                 "admin_url": self.admin_url, "authenticator_url": self.authenticator_url}  # fmt: skip
 

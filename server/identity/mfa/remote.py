@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ....framework.http_client import HttpClient, NoAnswer
-from ....framework.messages import NOTHING
 
 ANSWER_SECONDS = 15
 PUSH_SECONDS = 50  # how long a user has to confirm; most clients wait a minute for an answer
@@ -16,12 +15,7 @@ class Refused(Exception):
 
 
 async def call(
-    method: str,
-    url: str,
-    *,
-    headers: Mapping[str, str] = NOTHING,
-    body: bytes | None = None,
-    seconds: float = ANSWER_SECONDS,
+    method: str, url: str, *, headers: Mapping[str, str], body: bytes | None, seconds: float = ANSWER_SECONDS
 ) -> tuple[int, bytes]:
     """Send a request, and return the status and body of the answer. Raises Refused if there is none."""
     client = HttpClient()
