@@ -11,6 +11,7 @@ import hashlib
 import logging
 from base64 import b64encode
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Final
 
 from ...framework import tasks
@@ -119,11 +120,9 @@ class ClientCounter:
 
 async def _client(namespaces: Namespaces, token: TokenEntry, time: float) -> Client:
     accessor = ""
-    try:
+    with suppress(PermissionDenied, NotFound):  # the namespace was deleted in the meantime
         home = await namespaces.tenant(namespaces.of_token(token))
         if found := home.router.match(token.path):
             accessor = found[0].entry.accessor
-    except (PermissionDenied, NotFound):  # the namespace was deleted in the meantime
-        pass
     kind: Kind = "entity" if token.entity_id else "non-entity-token"
     return Client(token.client_id, kind, token.namespace or ROOT.id, accessor, token.creation_time, time)

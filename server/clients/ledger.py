@@ -101,10 +101,15 @@ async def months(view: ReadView) -> list[Month]:
 
 async def between(view: ReadView, first: Month, last: Month) -> AsyncIterator[Client]:
     """All clients of a period, each with its first appearance there."""
-    async for seen in _all(view):
-        here = [month for month in seen.months if first <= month <= last]
-        if here:
-            yield Client(seen.id, seen.kind, seen.namespace, *seen.months[min(here)])
+    after, slices = "", Slices()
+    while names := await view.list(CLIENTS, after, _PAGE):
+        after = names[-1]
+        for name in names:
+            if raw := await view.get(CLIENTS + name):  # it may have just been deleted
+                seen = _Seen.load(raw)
+                if here := [month for month in seen.months if first <= month <= last]:
+                    yield Client(seen.id, seen.kind, seen.namespace, *seen.months[min(here)])
+            await slices.next()
 
 
 async def forget(store: Store, oldest: Month) -> None:
@@ -124,17 +129,6 @@ async def _forget_clients(txn: View, names: list[str], oldest: Month) -> None:
         raw = await txn.get(CLIENTS + name)
         if raw and max(_Seen.load(raw).months) < oldest:
             txn.delete(CLIENTS + name)
-
-
-async def _all(view: ReadView) -> AsyncIterator[_Seen]:
-    after, slices = "", Slices()
-    while names := await view.list(CLIENTS, after, _PAGE):
-        after = names[-1]
-        for name in names:
-            raw = await view.get(CLIENTS + name)
-            if raw:  # it may have just been deleted
-                yield _Seen.load(raw)
-            await slices.next()
 
 
 def month_of(seconds: float) -> Month:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from ...framework.clock import rfc3339
 from ..mounts.layout import Namespace
+from ..mounts.mounts import MountEntry
 from .ledger import Group, Kind, Month, start_of
 
 _FIELDS: Final[Mapping[Kind, str]] = {
@@ -15,18 +16,11 @@ _FIELDS: Final[Mapping[Kind, str]] = {
 }  # fmt: skip
 
 
-class Origin(NamedTuple):
-    """A mount from which clients came."""
-
-    path: str
-    type: str
-
-
 class Report:
     """``namespaces``: those of which the report may tell, by id. ``origins``: the mounts, by accessor. ``limit``: how
     many namespaces are shown, those with the most clients; 0 for all."""
 
-    def __init__(self, namespaces: Mapping[str, Namespace], origins: Mapping[str, Origin], limit: int = 0) -> None:
+    def __init__(self, namespaces: Mapping[str, Namespace], origins: Mapping[str, MountEntry], limit: int = 0) -> None:
         self._namespaces, self._origins, self._limit = namespaces, origins, limit
 
     def of_period(self, months: Mapping[Month, Counter[Group]]) -> dict[str, Any]:
@@ -76,7 +70,7 @@ class Report:
         origin = self._origins.get(accessor)
         if origin is None:
             return {"mount_path": f'deleted mount; accessor "{accessor}"', "mount_type": "deleted mount"}
-        return {"mount_path": origin.path, "mount_type": f"{origin.type}/"}
+        return {"mount_path": origin.point, "mount_type": f"{origin.type}/"}
 
 
 def _most_first(parts: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:

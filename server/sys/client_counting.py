@@ -19,9 +19,10 @@ from ...framework.wire import INT, MOMENT
 from ..clients import ledger
 from ..clients.config import CHOICES, CONFIG_KEY, ClientCounting
 from ..clients.ledger import Client, Group, Month, later, month_of, start_of
-from ..clients.report import Origin, Report
+from ..clients.report import Report
 from ..identity.records import Entity
 from ..mounts.layout import ROOT, Namespace
+from ..mounts.mounts import MountEntry
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
@@ -184,12 +185,12 @@ def _visible(req: CoreRequest, ids: Iterable[str]) -> dict[str, Namespace]:
     return known
 
 
-async def _origins(req: CoreRequest, namespaces: Iterable[Namespace]) -> dict[str, Origin]:
+async def _origins(req: CoreRequest, namespaces: Iterable[Namespace]) -> dict[str, MountEntry]:
     """The auth methods and PKI mounts of these namespaces, by accessor."""
-    found: dict[str, Origin] = {}
+    found: dict[str, MountEntry] = {}
     for namespace in filter(partial(_exists, req), namespaces):
         tenant = await req.tenant.namespaces.tenant(namespace)
-        found |= {mount.entry.accessor: Origin(mount.point, mount.entry.type) for mount in tenant.router}
+        found |= {mount.entry.accessor: mount.entry for mount in tenant.router}
     return found
 
 
@@ -200,16 +201,16 @@ def _exists(req: CoreRequest, namespace: Namespace) -> bool:
 async def _exported(req: CoreRequest, first: Month, last: Month) -> AsyncIterator[Row]:
     """The clients of a period, with all that is known about them."""
     namespaces: dict[str, Namespace] = {}
-    mounts: Mapping[str, Origin] = {}
+    mounts: Mapping[str, MountEntry] = {}
     async for client in ledger.between(req.tenant.store, first, last):
         if client.namespace not in namespaces:
             namespaces = _visible(req, [*namespaces, client.namespace])
             mounts = await _origins(req, namespaces.values())
         if client.namespace in namespaces:
-            yield await _row(req, client, namespaces[client.namespace], mounts.get(client.accessor, Origin("", "")))
+            yield await _row(req, client, namespaces[client.namespace], mounts.get(client.accessor))
 
 
-async def _row(req: CoreRequest, client: Client, namespace: Namespace, mount: Origin) -> Row:
+async def _row(req: CoreRequest, client: Client, namespace: Namespace, mount: MountEntry | None) -> Row:
     entity: Entity | None = None
     groups: list[str] = []
     if client.kind == "entity" and _exists(req, namespace):
@@ -226,8 +227,8 @@ async def _row(req: CoreRequest, client: Client, namespace: Namespace, mount: Or
         "namespace_id": client.namespace,
         "namespace_path": namespace.path,
         "mount_accessor": client.accessor,
-        "mount_type": mount.type,
-        "mount_path": mount.path,
+        "mount_type": mount.type if mount else "",
+        "mount_path": mount.point if mount else "",
         "token_creation_time": rfc3339(int(client.token_time)),
         "client_first_used_time": rfc3339(int(client.time)),
         "policies": entity.policies if entity else [],
