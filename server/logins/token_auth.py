@@ -35,14 +35,11 @@ def _token_text(raw: Any) -> str:
     return raw
 
 
-def _no_text() -> str:
-    raise PermissionDenied("invalid token")
+_TOKEN = Wire("string", {"type": "string"}, _token_text, partial(_token_text, None))
 
 
 class TokenParams(Params):
-    token: Annotated[
-        str, Field("The token.", Wire("string", {"type": "string"}, _token_text, _no_text), sensitive=True)
-    ] = ""
+    token: Annotated[str, Field("The token.", _TOKEN, sensitive=True)] = ""
 
 
 class AccessorParams(Params):

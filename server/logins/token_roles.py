@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.cidr import network, shown_cidrs
+from ...framework.cidr import check_cidrs, shown_cidrs
 from ...framework.errors import InvalidRequest, existing
 from ...framework.folder import Folder
 from ...framework.globs import matches as fits
@@ -82,14 +82,10 @@ class Role(Settings):
             raise InvalidRequest("given role path suffix contains invalid characters; must match \\w[\\w-.]+\\w")
         if self.token_num_uses < 0:
             raise InvalidRequest("error parsing role fields: 'token_num_uses' cannot be negative")
-        for cidr in self.token_bound_cidrs:
-            try:
-                network(cidr)
-            except ValueError:
-                raise InvalidRequest(
-                    f'error parsing role fields: error parsing address "{cidr[:64]}": it is neither an IPv4 or IPv6 '
-                    "address nor a CIDR block"
-                ) from None
+        try:
+            check_cidrs(self.token_bound_cidrs)
+        except InvalidRequest as error:
+            raise error.during("error parsing role fields") from None
         if self.token_type == "batch":
             for wrong, tokens in (
                 (not self.orphan, "non-orphan tokens"),
