@@ -8,6 +8,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
 from ...framework import Context, Engine
+from ...framework.errors import MultipleErrors, UnsupportedPath
 from ...framework.routes import Route
 
 if TYPE_CHECKING:
@@ -24,6 +25,11 @@ class SystemRoutes(Engine):
     def needs_token(self, route: Route) -> bool:
         """Like ``Engine.needs_token``. It depends on the configuration where key shares can replace a token."""
         return route.auth or (route.by_shares != "" and self.core.config.needs_token(route.by_shares))
+
+
+def unsupported_path() -> UnsupportedPath:
+    """The error for a path that fits a route, but is disabled or names nothing, in Vault's format."""
+    return UnsupportedPath(MultipleErrors("unsupported path").args[0])
 
 
 def measured(name: str) -> Callable[[Callable[..., Awaitable[Any]]], Callable[..., Awaitable[Any]]]:

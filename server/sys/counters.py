@@ -9,10 +9,10 @@ import asyncio
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, read
-from ...framework.errors import MultipleErrors, NotFound, UnsupportedPath
+from ...framework.errors import NotFound
 from ...framework.storage import ReadView
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import SystemRoutes, unsupported_path
 
 _PAGE = 5000
 
@@ -43,7 +43,7 @@ class CounterRoutes(SystemRoutes):
     async def inspect_router(self, req: CoreRequest, p: InspectTag) -> dict[str, Any]:
         """Show the mounts in the router."""
         if not self.core.config.introspection_endpoint or p.tag not in ("root", "uuid", "accessor", "storage"):
-            raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
+            raise unsupported_path()
         stored = p.tag in ("root", "storage")
         found = []
         for mount in req.tenant.router:

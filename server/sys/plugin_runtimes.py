@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from ...framework import Field, Params, delete, list_, read, update
-from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, UnsupportedPath
+from ...framework.errors import InvalidRequest, NotFound
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import SystemRoutes, unsupported_path
 
 _CONTAINER = "container"
 
@@ -62,4 +62,4 @@ class PluginRuntimeRoutes(SystemRoutes):
 
 def _check_runtime(p: RuntimeName) -> None:
     if p.type != _CONTAINER:
-        raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
+        raise unsupported_path()

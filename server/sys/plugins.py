@@ -8,21 +8,14 @@ from importlib.metadata import EntryPoint
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.errors import (
-    InvalidRequest,
-    MultipleErrors,
-    NotFound,
-    UnsupportedOperation,
-    UnsupportedPath,
-    existing,
-)
+from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, UnsupportedOperation, existing
 from ...plugins import Kind
 from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount
 from ..mounts.plugin_versions import normalized, order
 from ..namespaces import kept_mounts
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import SystemRoutes, unsupported_path
 from .plugin_registration import RegisterParams, checked, recognized
 
 _INTERNAL = frozenset({"cubbyhole", "identity"})
@@ -32,12 +25,11 @@ class PluginType(Params):
     type: Annotated[str, Field("Type of plugin: auth, database or secret.")]
 
 
-class PluginName(PluginType):
-    name: Annotated[str, Field("Name of the plugin.")]
-
-
 class UntypedName(Params):
     name: Annotated[str, Field("Name of the plugin.")]
+
+
+class PluginName(UntypedName, PluginType): ...
 
 
 class PluginVersion(PluginName):
@@ -76,7 +68,7 @@ def kind_of(text: str) -> Kind | None:
 
 def _kind(p: PluginName) -> Kind:
     if (kind := kind_of(p.type)) is None:
-        raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
+        raise unsupported_path()
     return kind
 
 
@@ -265,7 +257,7 @@ class PluginRoutes(SystemRoutes):
     async def reload_type(self, req: CoreRequest, p: ReloadTypeParams) -> Response:
         """Reload the engines, auth methods or connections to databases of a plugin."""
         if p.type not in (*catalog.KINDS, "unknown"):
-            raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
+            raise unsupported_path()
         tables = _TABLES.get(p.type, ())
         mounts = [m for m in req.tenant.router if m.entry.type == p.name and m.entry.table in tables]
         return await _reload(req, mounts, p.name if p.type in ("database", "unknown") else "")

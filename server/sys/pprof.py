@@ -6,11 +6,11 @@ import asyncio
 from typing import Annotated
 
 from ...framework import Field, NoParams, Params, Response, read
-from ...framework.errors import InvalidRequest, MultipleErrors, RateLimited, UnsupportedPath
+from ...framework.errors import InvalidRequest, RateLimited
 from ...framework.wire import NUMBER
 from ..requests.request import CoreRequest
 from ..telemetry import profiles
-from .base import SystemRoutes
+from .base import SystemRoutes, unsupported_path
 
 _LONGEST = 60.0  # seconds
 _OFFERED = {
@@ -19,6 +19,7 @@ _OFFERED = {
     "profile": "CPU time by stack; the parameter seconds is its duration (default 30, at most 60)",
 }
 _GO = frozenset({"allocs", "block", "cmdline", "mutex", "symbol", "threadcreate", "trace"})
+_profiling = asyncio.Lock()
 
 
 class ProfileName(Params):
@@ -30,8 +31,6 @@ class ProfileTime(Params):
 
 
 class ProfileRoutes(SystemRoutes):
-    _busy = False
-
     @read("pprof[/]", node="this", setting="unauthenticated_pprof_access")
     async def profiles(self, req: CoreRequest, p: NoParams) -> Response:
         """List the available profiles."""
@@ -55,19 +54,16 @@ class ProfileRoutes(SystemRoutes):
         """
         if not 0 < p.seconds <= _LONGEST:
             raise InvalidRequest(f"seconds must be more than 0 and at most {_LONGEST:g}")
-        if ProfileRoutes._busy:
+        if _profiling.locked():
             raise RateLimited("a profile is being taken; try again when it is ready")
-        ProfileRoutes._busy = True
-        try:
+        async with _profiling:
             return _text(await asyncio.to_thread(profiles.processor, p.seconds))
-        finally:
-            ProfileRoutes._busy = False
 
     @read("pprof/{name:segment}", node="this", setting="unauthenticated_pprof_access")
     async def other(self, req: CoreRequest, p: ProfileName) -> Response:
         """Refuse an unavailable profile, and name the available ones."""
         if p.name not in _GO:
-            raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
+            raise unsupported_path()
         raise InvalidRequest(f"{p.name} is only available in Go's runtime; available here: {', '.join(_OFFERED)}")
 
 

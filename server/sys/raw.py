@@ -11,15 +11,15 @@ import gzip
 import zlib
 from typing import Annotated, Any, Final
 
-from ...framework import Field, Params, Response, delete, list_, read, update
+from ...framework import Field, Params, delete, list_, read, update
 from ...framework.base64text import decode
-from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, UnsupportedPath, existing
+from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.params import PageParams
 from ...storage.barrier import KEYRING, ROOT
 from ..requests.request import CoreRequest
 from ..seal.rekey import BACKUPS
 from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
-from .base import SystemRoutes
+from .base import SystemRoutes, unsupported_path
 
 _KEPT: Final = frozenset((KEYRING, ROOT, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY, *BACKUPS.values()))
 """Keys of the seal. They are never shown, and only the seal can change them."""
@@ -64,7 +64,7 @@ class RawRoutes(SystemRoutes):
         return {"value": base64.b64encode(value).decode() if p.encoding else value.decode("utf-8", "replace")}
 
     @update("raw[/]", "raw/{path:some}", sudo=True, exists="raw_exists")
-    async def write_raw(self, req: CoreRequest, p: RawWriteParams) -> Response | None:
+    async def write_raw(self, req: CoreRequest, p: RawWriteParams) -> None:
         """Write an entry."""
         old = await self._raw_value(req, p)
         if not p.path or len(p.path) > _MAX_KEY:
@@ -77,7 +77,6 @@ class RawRoutes(SystemRoutes):
         if p.compression_type == "gzip" or (not p.compression_type and old is not None and old.startswith(_GZIP)):
             value = _GZIP[:1] + gzip.compress(value, mtime=0)
         req.root.put(p.path, value)
-        return None
 
     async def raw_exists(self, req: CoreRequest, p: RawWriteParams) -> bool:
         return await self._raw_value(req, p) is not None
@@ -98,7 +97,7 @@ class RawRoutes(SystemRoutes):
 
     def _serves_raw(self) -> None:
         if not self.core.config.raw_storage_endpoint:
-            raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
+            raise unsupported_path()
 
 
 def _check(key: str) -> None:
