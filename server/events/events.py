@@ -62,11 +62,9 @@ def _of(data: Mapping[str, Any], text: bytes) -> Event:
 class Subscriber(Protocol):
     def offer(self, event: Event) -> None:
         """Called for each new event."""
-        ...
 
     def end(self) -> None:
         """Called when events were lost, or the server is being sealed."""
-        ...
 
 
 class Events:

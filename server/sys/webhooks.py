@@ -109,9 +109,7 @@ class WebhookRoutes(SystemRoutes):
 async def _check_right(req: CoreRequest, webhook: Webhook) -> None:
     """Raise PermissionDenied unless the caller may change what the webhook sends, and where to. Otherwise, all who may
     write webhooks could have the events of others sent to a server of their own."""
-    if await owns(req.tenant, webhook, req.caller):
-        return
-    if not uses_sudo(req):
+    if not await owns(req.tenant, webhook, req.caller) and not uses_sudo(req):
         raise PermissionDenied(
             hint="this webhook gets the events that somebody else may see: write take_over=true to become its owner, "
             "or use a token with sudo for this path"

@@ -73,7 +73,7 @@ class Delivery:
     def use(self, webhook: Webhook) -> None:
         """Go on with these settings. All events are posted at once, since new ones may be what they waited for."""
         self.webhook = webhook
-        self._selection = Selection(self._namespace.path, webhook.event_types, webhook.namespaces, webhook.filter)
+        self.selection = Selection(self._namespace.path, webhook.event_types, webhook.namespaces, webhook.filter)
         self._recorded: dict[str, str] = {}  # by the types of subscriptions in the audit log: the failure before
         self._waiting = [(0.0, 0, key) for _, _, key in self._waiting]
         heapify(self._waiting)
@@ -175,10 +175,6 @@ class Delivery:
 
     # Which events the webhook gets
 
-    def wants(self, event: Event) -> bool:
-        """Whether the settings select an event."""
-        return self._selection.fits(event)
-
     async def owner(self) -> Owner | None:
         """The owner. None if the owner is disabled, or the owner or the namespace of the webhook no longer exists."""
         while self._namespace is ROOT or self._namespace.id in self._namespaces.live:
@@ -197,7 +193,7 @@ class Delivery:
         """
         while True:
             owner = await self.owner()
-            type_ = owner.type_for(event) if owner is not None and self.wants(event) else ""
+            type_ = owner.type_for(event) if owner is not None and self.selection.fits(event) else ""
             if not type_ or self._recorded.get(type_) == self._error:
                 return bool(type_)
             recorded = self._recorded

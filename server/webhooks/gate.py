@@ -73,10 +73,9 @@ async def objection(tenant: Tenant, webhook: Webhook) -> str:
     owner = await Owner.of(tenant, webhook)
     if owner is None:
         return "the webhook gets no events, because its owner is disabled or no longer exists"
-    missing = [each for each in webhook.event_types if each not in owner.types]
-    return (
-        f"the webhook does not get {', '.join(missing)}, because its owner may not subscribe to it" if missing else ""
-    )
+    if missing := [each for each in webhook.event_types if each not in owner.types]:
+        return f"the webhook does not get {', '.join(missing)}, because its owner may not subscribe to it"
+    return ""
 
 
 async def _profile(tenant: Tenant, token: TokenEntry) -> Profile | None:

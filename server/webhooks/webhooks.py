@@ -143,7 +143,7 @@ class Webhooks:
 
     def offer(self, event: Event) -> None:
         for delivery in self._deliveries.values():
-            if delivery.webhook.enabled and delivery.wants(event):
+            if delivery.webhook.enabled and delivery.selection.fits(event):
                 if delivery.pending + delivery.coming >= MOST:
                     delivery.overflow()
                 else:
