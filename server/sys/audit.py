@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Annotated, Any
+from typing import Annotated
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
@@ -94,8 +94,7 @@ class AuditRoutes(SystemRoutes):
         hashed = self.core.audit.headers.get(p.header.lower())
         if hashed is None:
             raise InvalidRequest("Could not find header in config")
-        found: dict[str, Any] = {p.header: {"hmac": hashed}}
-        return Response(data=found, flat=True)
+        return Response(data={p.header: {"hmac": hashed}}, flat=True)
 
     @update("config/auditing/request-headers/{header:some}", sudo=True)
     async def audit_header(self, req: CoreRequest, p: HeaderParams) -> None:

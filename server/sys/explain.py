@@ -9,6 +9,7 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.wire import SECONDS
+from ..logins.logins import identity_policies
 from ..logins.token_auth import by_accessor
 from ..namespaces.tenant import Tenant
 from ..policy import Decision
@@ -115,8 +116,7 @@ async def _token(req: CoreRequest, p: ExplainParams) -> TokenEntry:
 async def _missing(req: CoreRequest, token: TokenEntry) -> list[str]:
     """The policies of a token and its entity that do not exist."""
     home = await req.tenant.home(token)
-    profile = await home.identity.profile(home.store, token.entity_id) if token.entity_id else None
-    names = dict.fromkeys(token.policies + (profile.policies if profile else ()))
+    names = dict.fromkeys(token.policies + await identity_policies(req, token))
     return [name for name in names if await home.policies.get(req.root, name) is None]
 
 

@@ -94,9 +94,8 @@ class ExternalKeyRoutes(SystemRoutes):
         """Give a key a name. Mounts that may use it keep their permission."""
         keys = req.tenant.external_keys
         old = await keys.key(req.root, p.config, p.key) or StoredKey({})
-        await keys.put_key(
-            req.root, p.config, p.key, replace(old, settings=_merged({}, p.extra)), verify=p.verify
-        )  # fmt: skip
+        key = replace(old, settings=_merged({}, p.extra))
+        await keys.put_key(req.root, p.config, p.key, key, verify=p.verify)
 
     @patch("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
     async def patch_external_key(self, req: CoreRequest, p: KeyParams) -> None:

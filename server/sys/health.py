@@ -98,21 +98,19 @@ class HealthRoutes(SystemRoutes):
             raise Sealed
         status, itself, role = raft.engine.status, raft.engine.leading, self.core.role
         leader = None if status.leader is None else await raft.ask(status.leader, again=False)
-        answer: dict[str, Any] = {"ha_enabled": True, "is_self": itself}
+        answer = {
+            "ha_enabled": True,
+            "is_self": itself,
+            "leader_address": leader.api_addr if leader else "",
+            "leader_cluster_address": leader.cluster_addr if leader else "",
+            "performance_standby": role.follows and role.reads_here,
+            "performance_standby_last_remote_wal": 0,
+            "raft_committed_index": status.commit,
+            "raft_applied_index": status.applied,
+        }
         if itself:
             answer["active_time"] = rfc3339(raft.active_since)
-        return Response(
-            data={
-                **answer,
-                "leader_address": leader.api_addr if leader else "",
-                "leader_cluster_address": leader.cluster_addr if leader else "",
-                "performance_standby": role.follows and role.reads_here,
-                "performance_standby_last_remote_wal": 0,
-                "raft_committed_index": status.commit,
-                "raft_applied_index": status.applied,
-            },
-            bare=True,
-        )
+        return Response(data=answer, bare=True)
 
     async def _leader_of_store(self) -> dict[str, Any]:
         """The active node of servers that take turns with a shared store."""

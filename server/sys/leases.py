@@ -15,8 +15,11 @@ from .base import SystemRoutes, measured
 _SHOWN = 10_000  # default number of irrevocable leases in an answer
 
 
-class LeaseParams(Params):
+class LookupParams(Params):
     lease_id: Annotated[str, Field("Id of the lease.")] = ""
+
+
+class LeaseParams(LookupParams):
     url_lease_id: Annotated[str, Field("Id of the lease, as part of the path.")] = ""
 
     def id(self) -> str:
@@ -24,10 +27,6 @@ class LeaseParams(Params):
         if not (self.lease_id or self.url_lease_id):
             raise InvalidRequest("lease_id must be specified")
         return self.url_lease_id or self.lease_id
-
-
-class LookupParams(Params):
-    lease_id: Annotated[str, Field("Id of the lease.")] = ""
 
 
 class RenewParams(LeaseParams):
@@ -128,20 +127,14 @@ class LeaseRoutes(SystemRoutes):
         limit = _limit(p.limit)
         leases = req.tenant.leases
         found = await leases.irrevocable(limit + 1 if limit else 0)
-        shown = found[:limit] if limit else found
+        shown = [
+            {"lease_id": entry.id, "mount_id": leases.accessor(entry.id), "error": entry.error}
+            for entry in found[: limit or None]
+        ]
         warnings = []
         if len(found) > len(shown):
             warnings.append(f'There are more than {limit} irrevocable leases; use limit "none" to get all of them.')
-        return Response(
-            data={
-                "lease_count": len(shown),
-                "leases": [
-                    {"lease_id": entry.id, "mount_id": leases.accessor(entry.id), "error": entry.error}
-                    for entry in shown
-                ],
-            },
-            warnings=warnings,
-        )
+        return Response(data={"lease_count": len(shown), "leases": shown}, warnings=warnings)
 
     @read("leases/count", in_namespaces=True)
     async def count_leases(self, req: CoreRequest, p: CountParams) -> dict[str, Any]:

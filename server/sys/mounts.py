@@ -145,15 +145,12 @@ class MountRoutes(SystemRoutes):
 
         With the setting keep_deleted_for, the mount can be restored for a while.
         """
-        path = clean_path(p.path)
-        if _place(req, p)[0] == "auth":
-            if path == "token/":
-                raise InvalidRequest("token credential backend cannot be disabled")
-            point = f"auth/{path}"
-        elif path.startswith(PROTECTED):
+        path, is_auth = clean_path(p.path), _place(req, p)[0] == "auth"
+        if is_auth and path == "token/":
+            raise InvalidRequest("token credential backend cannot be disabled")
+        if not is_auth and path.startswith(PROTECTED):
             raise InvalidRequest(f'cannot unmount "{path}"')
-        else:
-            point = path
+        point = f"auth/{path}" if is_auth else path
         if point.endswith("/tune/"):
             raise UnsupportedOperation(MultipleErrors("unsupported operation").args[0])
         purge = await req.tenant.mounts.disable(req.root, point)
@@ -172,7 +169,7 @@ class MountRoutes(SystemRoutes):
         async def finish() -> None:
             done, seconds = await purge(), self.core.config.keep_deleted_for
             if seconds:
-                command = "auth" if point.startswith("auth/") else "secrets"
+                command = "auth" if is_auth else "secrets"
                 response.warnings = [
                     f"{point} can be restored until {rfc3339(int(self.clock.time() + seconds))}, with "
                     f"'caveau {command} restore {point.removeprefix('auth/')}'."
@@ -198,15 +195,13 @@ class MountRoutes(SystemRoutes):
         default = config.default_lease_ttl or int(server.default_lease_ttl)
         maximum = config.max_lease_ttl or int(server.max_lease_ttl)
         shown = config.wire()
-        lockout = shown.pop("user_lockout_config", None)
+        lockout = shown.pop("user_lockout_config", {})
         shown |= {"default_lease_ttl": default, "max_lease_ttl": maximum, "description": mount.entry.description}
         if mount.entry.options:
             shown["options"] = mount.entry.options
         if mount.entry.registered:
             shown["plugin_version"] = mount.entry.plugin_version
-        if lockout is not None:
-            shown |= lockout
-        return Response(data=shown, flat=True)
+        return Response(data=shown | lockout, flat=True)
 
     @update("mounts/{path:some}/tune", in_namespaces=True)
     @update("auth/{path:some}/tune", sudo=True, in_namespaces=True)
@@ -255,20 +250,16 @@ class MountRoutes(SystemRoutes):
         if changes.get("listing_visibility") == "":
             changes["listing_visibility"] = None
         tuned = entry.tuned(**changes)
-        self._check_ttls(tuned.config, p, tuning=tuning)
-        return tuned
-
-    def _check_ttls(self, config: MountConfig, p: ConfigFields, *, tuning: bool) -> None:
-        system = int(self.core.config.max_lease_ttl)
-        default, maximum = config.default_lease_ttl, config.max_lease_ttl
+        default, maximum = tuned.config.default_lease_ttl, tuned.config.max_lease_ttl
         if maximum and default > maximum:
             if tuning:
                 raise InvalidRequest(
                     f"backend max lease TTL of {maximum} would be less than backend default lease TTL of {default}"
                 )
             raise InvalidRequest("given default lease TTL greater than given max lease TTL")
-        if not tuning and not maximum and default > system:
+        if not tuning and not maximum and default > (system := int(self.core.config.max_lease_ttl)):
             raise InvalidRequest(f"given default lease TTL greater than system max lease TTL of {system}")
+        return tuned
 
 
 def describe(mount: Mount) -> dict[str, Any]:

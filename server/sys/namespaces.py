@@ -123,14 +123,12 @@ class NamespaceRoutes(SystemRoutes):
         above = namespaces.lock_above(target)
         if above is not None and above.path != target.path:
             raise InvalidRequest(f'cannot unlock "{target.path}" with namespace "{above.path}" being locked')
-        by_sudo = not p.unlock_key and uses_sudo(req)
-        if not by_sudo:
-            if not p.unlock_key:
-                raise InvalidRequest("provided empty key")
-            if not hmac.compare_digest(hash_unlock_key(p.unlock_key), target.unlock_key):
-                raise InvalidRequest("incorrect unlock key")
+        if not p.unlock_key and not uses_sudo(req):
+            raise InvalidRequest("provided empty key")
+        if p.unlock_key and not hmac.compare_digest(hash_unlock_key(p.unlock_key), target.unlock_key):
+            raise InvalidRequest("incorrect unlock key")
         await namespaces.change(req.root, target, unlock_key="")
-        return Response(warnings=["Namespace unlocked using sudo capabilities"]) if by_sudo else None
+        return None if p.unlock_key else Response(warnings=["Namespace unlocked using sudo capabilities"])
 
 
 def _child(req: CoreRequest, raw: str) -> Namespace | None:

@@ -139,9 +139,7 @@ class SealRoutes(SystemRoutes):
     @update("rotate/config", "rotate/keyring/config", writes=False)
     async def write_rotation(self, req: CoreRequest, p: RotationParams) -> None:
         """Set when the encryption key is rotated automatically."""
-        await configure_rotation(
-            self.core.seal, enabled=p.enabled, interval=p.interval, max_operations=p.max_operations
-        )
+        await configure_rotation(self.core.seal, **used(p))
 
     # Generating root tokens
 

@@ -54,12 +54,10 @@ class SealedApi:
         """Answer a request for a path of ``sys/``. Raises CaveauError."""
         op = "update" if incoming.op == "create" else incoming.op
         path = incoming.path.removeprefix("sys/")
-        route, captures = RoutesWhileSealed.match(op, path)
-        params, _ = route.params.load(incoming.data, captures)
         request = CoreRequest(op, path, _NoStorage(), incoming.data, incoming.id, "sys/", incoming=incoming)
         request.headers = {"accept": incoming.headers.get("accept", "")}  # as for the mount of an unsealed server
-        work = getattr(self._engine, route.handler)(request, params)
-        answer = await (work if route.op == "read" else run_to_end(work))
+        work = self._engine.handle(request)
+        answer = await (work if op == "read" else run_to_end(work))
         return answer if isinstance(answer, Response) else Response(data=answer)
 
 

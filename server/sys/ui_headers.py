@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 import orjson
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.errors import InvalidRequest, NotFound, existing
+from ...framework.errors import InvalidRequest, existing
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, STRINGS
 from ..requests.request import CoreRequest
@@ -44,9 +44,7 @@ class UiHeaderRoutes(SystemRoutes):
     @read("config/ui/headers/{header}", sudo=True, node="any")
     async def read_ui_header(self, req: CoreRequest, p: HeaderReadParams) -> dict[str, Any]:
         """Show a header."""
-        values = (await load_ui_headers(req.root)).get(capwords(p.header, "-"))
-        if values is None:
-            raise NotFound("")
+        values = existing((await load_ui_headers(req.root)).get(capwords(p.header, "-")))
         return {"values": values} if p.multivalue else {"value": values[0]}
 
     @update("config/ui/headers/{header}", sudo=True)
