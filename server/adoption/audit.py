@@ -38,12 +38,11 @@ async def take_audit_devices(root: OldNamespace) -> None:
                 options,
                 salt=salt.hex(),
             )
-            async with root.changing() as txn:
-                txn.put(entry.key, entry.dump())
+            await root.tenant.store.change({entry.key: entry.dump()})
             root.took("sys/audit", 1)
     headers = root.json("sys/audited-headers-config/audited-headers") or {}
-    async with root.changing() as txn:
-        txn.put(HEADERS, orjson.dumps({name.lower(): bool(each.get("hmac")) for name, each in headers.items()}))
+    hashed = {name.lower(): bool(each.get("hmac")) for name, each in headers.items()}
+    await root.tenant.store.change({HEADERS: orjson.dumps(hashed)})
     root.took("sys/config/auditing/request-headers", len(headers))
 
 

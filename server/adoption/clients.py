@@ -22,8 +22,8 @@ async def take_clients(root: OldNamespace) -> None:
     config = root.json(f"{_FOLDER}config") or {}
     if (enabled := config.get("enabled")) in CHOICES:
         months = config.get("retention_months")
-        async with root.changing() as txn:
-            txn.put(CONFIG_KEY, ClientCounting(enabled, 48 if months is None else int(months)).dump())
+        counting = ClientCounting(enabled, 48 if months is None else int(months))
+        await root.tenant.store.change({CONFIG_KEY: counting.dump()})
     for name in root.keys(f"{_FOLDER}log/entity/"):
         with reported(root, f"{_PLACE}/{name}"):
             month = float(name.partition("/")[0])

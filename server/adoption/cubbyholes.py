@@ -47,22 +47,16 @@ class Cubbyholes:
         """Take over the cubbyholes in this namespace that belong to tokens of the namespaces above."""
         tenant = self._old.tenant
         above = tenant.namespace
-        while self._left and above.path:
-            parent = tenant.namespaces.at(above.parent)
-            if parent is None:
-                return
+        while self._left and above.path and (parent := tenant.namespaces.at(above.parent)) is not None:
             above = parent
             prefix = f"namespaces/{above.uuid}/" if above.path else ""
             for keys in groups(self._old.server.copy.keys(f"{prefix}sys/token/id/")):
                 async with self._old.changing() as txn:
                     for name in keys:
-                        token = self._token(name)
-                        key = tenant.tokens.hash(token["id"]) if token else ""
-                        if (
-                            key
-                            and await tenant.tokens.by_key(txn, key) is not None
-                            and self.take(txn, key, token, name.rpartition("/")[2])
-                        ):
+                        if not (token := self._token(name)):
+                            continue
+                        key, salted = tenant.tokens.hash(token["id"]), name.rpartition("/")[2]
+                        if await tenant.tokens.by_key(txn, key) is not None and self.take(txn, key, token, salted):
                             txn.put(visits(key) + tenant.namespace.id, b"")
 
     def _token(self, key: str) -> Any:

@@ -25,106 +25,97 @@ from ..identity.records import Alias, Entity, Group
 from .old_namespace import OldNamespace, groups
 
 
-class TakeIdentity:
-    """``folder`` is that of the old identity mount."""
+async def take_entities(old: OldNamespace, mount: str) -> None:
+    """``mount`` is the folder of the old identity mount."""
+    taken, place, folder = 0, "identity/entity", f"{mount}packer/"
+    for number in old.keys(f"{folder}buckets/"):
+        apart = old.packed(f"{folder}local-aliases/buckets/{number}")
+        local = {id_: each.messages(1) for id_, each in apart}
+        for entities in groups(old.packed(f"{folder}buckets/{number}")):
+            async with old.changing() as txn:
+                for id_, given in entities:
+                    aliases = [_alias(each) for each in (*given.messages(1), *local.get(id_, ()))]
+                    entity = await _distinct(old, txn, _entity(given), aliases)
+                    old.tenant.identity.entities.save(txn, entity)
+                    _take_factors(old, txn, given)
+            taken += len(entities)
+            old.report.told(old.tenant.namespace.path + place, taken)
+    old.took(place, taken)
 
-    def __init__(self, old: OldNamespace, folder: str) -> None:
-        self._old, self._identity = old, old.tenant.identity
-        self._folder = folder
 
-    async def run(self) -> None:
-        await self._take_entities()
-        await self._take_groups()
-
-    def _distinct_name(self, kind: str, new: Entity | Group, other: Entity | Group | None) -> str:
-        """Old servers can have names that differ only in case. The first one with a name keeps it."""
+async def _distinct(old: OldNamespace, txn: Transaction, entity: Entity, aliases: list[Alias]) -> Entity:
+    """Add the aliases to an entity, except those that another one has."""
+    other = await old.tenant.identity.entities.by_name(txn, entity.name)
+    entity = replace(entity, name=_distinct_name(old, "entity", entity, other))
+    for alias in aliases:
+        other = await old.tenant.identity.entities.by_alias(txn, alias.mount_accessor, alias.name)
         if other is None:
-            return new.name
-        why = f"its id is added to its name, since {other.id} has the same name"
-        self._old.leave(f"identity/{kind}/id/{new.id}", why)
-        return f"{new.name}-{new.id}"
+            entity = entity.holding(alias)
+        else:
+            why = f"entity {other.id} has the same alias, and gets the logins"
+            old.leave(f"identity/entity-alias/id/{alias.id}", why)
+    return entity
 
-    # Entities
 
-    async def _take_entities(self) -> None:
-        taken, place, folder = 0, "identity/entity", f"{self._folder}packer/"
-        for number in self._old.keys(f"{folder}buckets/"):
-            apart = self._old.packed(f"{folder}local-aliases/buckets/{number}")
-            local = {id_: each.messages(1) for id_, each in apart}
-            for entities in groups(self._old.packed(f"{folder}buckets/{number}")):
-                async with self._old.changing() as txn:
-                    for id_, given in entities:
-                        aliases = [_alias(each) for each in (*given.messages(1), *local.get(id_, ()))]
-                        entity = await self._distinct(txn, _entity(given), aliases)
-                        self._identity.entities.save(txn, entity)
-                        self._take_factors(txn, given)
-                taken += len(entities)
-                self._old.report.told(self._old.tenant.namespace.path + place, taken)
-        self._old.took(place, taken)
+def _take_factors(old: OldNamespace, txn: Transaction, given: Message) -> None:
+    """Take over the keys of authenticator apps, which are apart from their settings."""
+    id_ = given.text(2)
+    for factor in given.messages(10):
+        method = factor.text(1)
+        place = f"sys/mfa/totpkeys/{method}/{id_}"
+        stored = old.json(place) or old.server.barrier.json(place)
+        if stored is None:
+            old.leave(f"identity/entity/id/{id_}", f"it has no key for the MFA method {method}")
+        else:
+            totp = Totp(stored["key"], **_codes(factor.message(2).message(2)))
+            old.tenant.identity.mfa.secrets(method).put(txn, id_, Secret(totp))
 
-    async def _distinct(self, txn: Transaction, entity: Entity, aliases: list[Alias]) -> Entity:
-        """Add the aliases to an entity, except those that another one has."""
-        other = await self._identity.entities.by_name(txn, entity.name)
-        entity = replace(entity, name=self._distinct_name("entity", entity, other))
-        for alias in aliases:
-            other = await self._identity.entities.by_alias(txn, alias.mount_accessor, alias.name)
-            if other is None:
-                entity = entity.holding(alias)
-            else:
-                why = f"entity {other.id} has the same alias, and gets the logins"
-                self._old.leave(f"identity/entity-alias/id/{alias.id}", why)
-        return entity
 
-    def _take_factors(self, txn: Transaction, given: Message) -> None:
-        """Take over the keys of authenticator apps, which are apart from their settings."""
-        id_ = given.text(2)
-        for factor in given.messages(10):
-            method = factor.text(1)
-            place = f"sys/mfa/totpkeys/{method}/{id_}"
-            stored = self._old.json(place) or self._old.server.barrier.json(place)
-            if stored is None:
-                self._old.leave(f"identity/entity/id/{id_}", f"it has no key for the MFA method {method}")
-            else:
-                totp = Totp(stored["key"], **_codes(factor.message(2).message(2)))
-                self._identity.mfa.secrets(method).put(txn, id_, Secret(totp))
+async def take_groups(old: OldNamespace, mount: str) -> None:
+    folder, known, members = f"{mount}packer/group/buckets/", set[str](), defaultdict[str, list[str]](list)
+    buckets = list(old.keys(folder))
+    for number in buckets:
+        for id_, given in old.packed(folder + number):
+            known.add(id_)
+            for parent in given.texts(4):
+                members[parent].append(id_)
+    for number in buckets:
+        for id_, given in old.packed(folder + number):
+            group = _group(given)
+            group = replace(
+                group,
+                member_groups=tuple(sorted(members[id_])),
+                parents=tuple(sorted(known.intersection(group.parents))),
+            )
+            async with old.changing() as txn:
+                other = await old.tenant.identity.groups.by_name(txn, group.name)
+                group = replace(group, name=_distinct_name(old, "group", group, other))
+                old.tenant.identity.groups.save(txn, group)
+            await _take_members(old, group, given.texts(5))
+    old.took("identity/group", len(known))
 
-    # Groups
 
-    async def _take_groups(self) -> None:
-        folder, known, members = f"{self._folder}packer/group/buckets/", set[str](), defaultdict[str, list[str]](list)
-        buckets = list(self._old.keys(folder))
-        for number in buckets:
-            for id_, given in self._old.packed(folder + number):
-                known.add(id_)
-                for parent in given.texts(4):
-                    members[parent].append(id_)
-        for number in buckets:
-            for id_, given in self._old.packed(folder + number):
-                group = _group(given)
-                group = replace(
-                    group,
-                    member_groups=tuple(sorted(members[id_])),
-                    parents=tuple(sorted(known.intersection(group.parents))),
-                )
-                async with self._old.changing() as txn:
-                    other = await self._identity.groups.by_name(txn, group.name)
-                    group = replace(group, name=self._distinct_name("group", group, other))
-                    self._identity.groups.save(txn, group)
-                await self._take_members(group, given.texts(5))
-        self._old.took("identity/group", len(known))
+async def _take_members(old: OldNamespace, group: Group, ids: list[str]) -> None:
+    missing = 0
+    for some in groups(ids):
+        async with old.changing() as txn:
+            for id_ in some:
+                profile = await old.tenant.identity.profile(txn, id_)  # another one, if the entity was merged
+                if profile is None:
+                    missing += 1
+                else:
+                    await old.tenant.identity.groups.join(txn, group.id, profile.id)
+    if missing:
+        old.leave(f"identity/group/id/{group.id}", f"{missing} of its members are not in the same namespace")
 
-    async def _take_members(self, group: Group, ids: list[str]) -> None:
-        missing = 0
-        for some in groups(ids):
-            async with self._old.changing() as txn:
-                for id_ in some:
-                    profile = await self._identity.profile(txn, id_)  # another one, if the entity was merged
-                    if profile is None:
-                        missing += 1
-                    else:
-                        await self._identity.groups.join(txn, group.id, profile.id)
-        if missing:
-            self._old.leave(f"identity/group/id/{group.id}", f"{missing} of its members are not in the same namespace")
+
+def _distinct_name(old: OldNamespace, kind: str, new: Entity | Group, other: Entity | Group | None) -> str:
+    """Old servers can have names that differ only in case. The first one with a name keeps it."""
+    if other is None:
+        return new.name
+    why = f"its id is added to its name, since {other.id} has the same name"
+    old.leave(f"identity/{kind}/id/{new.id}", why)
+    return f"{new.name}-{new.id}"
 
 
 def _entity(given: Message) -> Entity:

@@ -6,7 +6,7 @@ import asyncio
 import json
 import re
 from base64 import b64decode
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ...framework.errors import InvalidRequest
@@ -112,7 +112,15 @@ def parse_shares(text: str) -> list[bytes]:
     """Read unseal keys as people save them: one in each line, or the answer of ``operator init`` as text or JSON.
 
     Raises InvalidRequest."""
-    return [_share(each) for each in _texts(text)]
+    try:
+        found = json.loads(text)
+    except ValueError:
+        found = None
+    if isinstance(found, dict):
+        found = next((found[name] for name in _LISTS if found.get(name)), None)
+    if not isinstance(found, list):
+        found = [match[1] for line in text.splitlines() if (match := _LINE.fullmatch(line.strip()))]
+    return [_share(str(each)) for each in found]
 
 
 def _share(text: str) -> bytes:
@@ -123,18 +131,3 @@ def _share(text: str) -> bytes:
     if not 16 <= len(share) <= 33:
         raise InvalidRequest("an unseal key is not complete, or encrypted with PGP: decrypt it first")
     return share
-
-
-def _texts(text: str) -> Iterator[str]:
-    try:
-        found = json.loads(text)
-    except ValueError:
-        found = None
-    if isinstance(found, dict):
-        found = next((found[name] for name in _LISTS if found.get(name)), None)
-    if isinstance(found, list):
-        yield from (str(each) for each in found)
-        return
-    for line in text.splitlines():
-        if match := _LINE.fullmatch(line.strip()):
-            yield match[1]

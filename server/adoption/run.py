@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -107,7 +107,9 @@ async def _build(
 ) -> Report:
     """Create a new store with the data of the old server. It is sealed as ``config`` says."""
     physical, seal = await asyncio.to_thread(make_store, config.storage), make_seal(config)
-    try:
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(seal.close)
+        stack.push_async_callback(physical.close)
         await physical.open()
         core = Core(replace(config, audits=()), physical, seal)
         if existing is None and core.seal.by_shares:
@@ -115,18 +117,13 @@ async def _build(
                 "nobody has keys of the old server, so the new one also needs a seal that opens by itself: add a seal "
                 "block to its configuration"
             )
-        try:
-            await initialize(core.seal, existing=existing, with_token=False, stay_open=True)
-            assert core.namespaces is not None
-            await tasks.end(core.namespaces.reaper.task)  # nothing expires before the new server has started
-            report = await take_over(old, core.unsealed(), told, ask)
-            await take_rotation(old, core.seal, report)
-            return report
-        finally:
-            await core.stop()
-    finally:
-        await physical.close()
-        await seal.close()
+        stack.push_async_callback(core.stop)
+        await initialize(core.seal, existing=existing, with_token=False, stay_open=True)
+        assert core.namespaces is not None
+        await tasks.end(core.namespaces.reaper.task)  # nothing expires before the new server has started
+        report = await take_over(old, core.unsealed(), told, ask)
+        await take_rotation(old, core.seal, report)
+        return report
 
 
 def _copy(plan: migration.Plan, told: Told) -> None:

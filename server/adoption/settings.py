@@ -48,9 +48,7 @@ async def take_settings(root: OldNamespace) -> None:
     if (autopilot := root.json("core/raft/autopilot/configuration")) is not None:
         with reported(root, "sys/storage/raft/autopilot/configuration"):
             entries[SETTINGS] = _autopilot(autopilot).dump()
-    async with root.changing() as txn:
-        for key, value in entries.items():
-            txn.put(key, value)
+    await root.tenant.store.change(entries)
 
 
 async def take_rotation(old: OldServer, seal: SealCore, report: Report) -> None:
@@ -86,8 +84,7 @@ async def take_quotas(root: OldNamespace) -> None:
             bool(config.get("enable_rate_limit_response_headers")),
             tuple(config.get("absolute_rate_limit_exempt_paths") or ()),
         )
-        async with root.changing() as txn:
-            txn.put(CONFIG_KEY, stored.dump())
+        await root.tenant.store.change({CONFIG_KEY: stored.dump()})
     for kind in (RateLimit.kind, LeaseCount.kind):
         await root.take_each(f"sys/quotas/{kind}/", f"sys/quotas/{kind}", partial(_take_quota, root))
 

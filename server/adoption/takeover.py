@@ -11,7 +11,7 @@ from ..namespaces.tenant import Tenant
 from .audit import take_audit_devices
 from .clients import take_clients
 from .counts import count, report_unknown
-from .identity import TakeIdentity, take_mfa
+from .identity import take_entities, take_groups, take_mfa
 from .namespaces import take_namespaces
 from .new_mount import NewData, keep
 from .oidc import TakeOidc
@@ -49,8 +49,10 @@ async def _take_namespace(old: OldNamespace, ask: AskShares) -> None:
     for mount in old.mounts():
         await _take_mount(old, mount)
         if mount.point == "identity/":
-            await TakeIdentity(old, f"logical/{mount.uuid}/").run()
-            await TakeOidc(old, f"logical/{mount.uuid}/").run()
+            folder = f"logical/{mount.uuid}/"
+            await take_entities(old, folder)
+            await take_groups(old, folder)
+            await TakeOidc(old, folder).run()
     await take_tokens(old)
     await take_lockouts(old)
     report_unknown(old)

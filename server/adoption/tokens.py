@@ -46,8 +46,7 @@ async def take_tokens(old: OldNamespace) -> None:
                 place = f"auth/token/accessors/{token.get('accessor')}"
                 with reported(old, place):
                     report_unknown(old, place, token, _OF_TOKENS)
-                    entry = _entry(old, salted, token)
-                    if entry:
+                    if entry := _entry(old, salted, token):
                         old.tenant.tokens.adopt(txn, entry)
                         cubbyholes.take(txn, entry.key, token, salted)
                         old.took("auth/token/", 1)
