@@ -31,9 +31,7 @@ def same(wanted: Any, shown: Any) -> bool:
         return _same_list(wanted, shown)
     if isinstance(shown, Mapping):
         return _same_map(wanted, shown)
-    if isinstance(shown, str):
-        return _same_text(wanted, shown)
-    return False
+    return isinstance(shown, str) and _same_text(wanted, shown)
 
 
 def _is_empty(value: Any) -> bool:

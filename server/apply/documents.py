@@ -116,18 +116,15 @@ def _yaml(text: str) -> Iterator[Part]:
     loader = Loader(text)
     try:
         while loader.check_node():
-            yield from _items(loader, loader.get_node())
+            document = loader.get_node()
+            if isinstance(document, yaml.ScalarNode) and not document.value:
+                continue  # nothing but comments
+            if not isinstance(document, yaml.MappingNode):
+                raise ValueError("it must contain paths, and the fields of an object for each of them")
+            loader.flatten_mapping(document)
+            for key, node in document.value:
+                value = loader.construct_object(node, deep=True)
+                json.dumps(value)  # raises TypeError for what no request can contain, such as !!binary
+                yield Part(str(key.value), value, key.start_mark.line + 1)
     finally:
         loader.dispose()
-
-
-def _items(loader: Loader, document: yaml.Node | None) -> Iterator[Part]:
-    if isinstance(document, yaml.ScalarNode) and not document.value:
-        return  # nothing but comments
-    if not isinstance(document, yaml.MappingNode):
-        raise ValueError("it must contain paths, and the fields of an object for each of them")
-    loader.flatten_mapping(document)
-    for key, node in document.value:
-        value = loader.construct_object(node, deep=True)
-        json.dumps(value)  # raises TypeError for what no request can contain, such as !!binary
-        yield Part(str(key.value), value, key.start_mark.line + 1)

@@ -194,9 +194,9 @@ def _public(settings: Data | None) -> Data:
 def _file(point: str, path: str) -> str:
     if path.startswith("sys/policies/"):
         return "policies"
-    return {"sys": "server", "identity": "identity"}.get(
-        point, point if point.startswith("auth/") else f"mounts/{point}"
-    )
+    if point == "sys":
+        return "server"
+    return point if point == "identity" or point.startswith("auth/") else f"mounts/{point}"
 
 
 def _is_there(found: Plain, shown: Data) -> bool:

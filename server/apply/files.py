@@ -155,9 +155,8 @@ class _Reader:
         if re.match(r"\\+@", value):
             return value[1:]
         for file in self._named(path, value):
-            named = (
-                f"{origin}: {field} begins with @, so it names a file, which"  # it may be a password: do not show it
-            )
+            # It may be a password: do not show it.
+            named = f"{origin}: {field} begins with @, so it names a file, which"
             try:
                 return Literal(self._text(file, named))
             except Outside:
@@ -169,7 +168,11 @@ class _Reader:
     def _text(self, path: Path, name: str, *, anywhere: bool = False) -> str:
         """The content of a file, which is called ``name`` in errors. Raises FolderError, and Outside."""
         try:
-            raw = _start(path) if anywhere else self._tree.read(path, _LARGEST)
+            if anywhere:
+                with path.open("rb") as file:
+                    raw = file.read(_LARGEST + 1)
+            else:
+                raw = self._tree.read(path, _LARGEST)
             if len(raw) > _LARGEST:
                 raise FolderError(f"{name} has more than {_LARGEST >> 20} MiB")
             return decoded(raw)
@@ -180,12 +183,6 @@ class _Reader:
 
     def _name(self, path: Path) -> str:
         return str(path.relative_to(self._tree.root)) if path.is_relative_to(self._tree.root) else path.name
-
-
-def _start(path: Path) -> bytes:
-    """The content of a file, at most one byte more than it may have."""
-    with path.open("rb") as file:
-        return file.read(_LARGEST + 1)
 
 
 def _variable(variables: Mapping[str, Any], name: str, origin: str) -> Any:

@@ -204,9 +204,7 @@ class Mount(Plain):
 
     async def _tune(self, settings: Data) -> None:
         if lockout := settings.get("user_lockout_config"):  # which is shown by other names than it is written
-            settings = {
-                **settings, "user_lockout_config": {name.removeprefix("user_"): each for name, each in lockout.items()},
-            }  # fmt: skip
+            settings["user_lockout_config"] = {name.removeprefix("user_"): each for name, each in lockout.items()}
         await self.api.write(f"{self.path}/tune", settings)
 
 

@@ -43,14 +43,10 @@ class Permissions:
 
     async def check(self) -> int:
         """Run the tests, and return their number. Raises FolderError with all that failed."""
-        count, failures = 0, []
-        for test in self._folder.tests:
-            async for failure in self._failures(test):
-                count += 1
-                failures += [failure] * bool(failure)
-        if failures:
-            raise FolderError("\n".join(failures))
-        return count
+        outcomes = [each for test in self._folder.tests async for each in self._failures(test)]
+        if any(outcomes):
+            raise FolderError("\n".join(filter(None, outcomes)))
+        return len(outcomes)
 
     async def _failures(self, test: Entry) -> AsyncIterator[str]:
         """For each permission, why it is not as the test says, or nothing."""
@@ -73,11 +69,8 @@ class Permissions:
     def _grounds(self, decision: Decision) -> str:
         """The rule behind a decision; empty if there is none."""
         policies = ", ".join(f"{name}{self._origin(name)}" for name in decision.policies)
-        if not policies:
-            return ""
-        return (
-            f'the rule "{decision.path or "*"}" of {policies} {"grants" if decision.allowed else "does not grant"} it'
-        )
+        verb = "grants" if decision.allowed else "does not grant"
+        return f'the rule "{decision.path or "*"}" of {policies} {verb} it' if policies else ""
 
     def _origin(self, policy: str) -> str:
         found = self._origins.get(f"{_POLICIES}/{policy}")
@@ -135,14 +128,12 @@ class Subjects:
     fields of all that the files describe, by their paths."""
 
     def __init__(self, folder: Folder) -> None:
-        self.objects = {entry.path: self.filled(entry, folder.variables) for entry in folder.entries}
-        self._aliases = [self.filled(entry, folder.variables) for entry in folder.entries
-                         if entry.path == "identity/entity-alias"]  # fmt: skip
+        def value(name: str) -> Any:
+            return _id(name) if is_object(name) else folder.variables[name]
 
-    @staticmethod
-    def filled(entry: Entry, variables: Mapping[str, Any]) -> Data:
-        found: Data = fill(entry.fields, lambda name: _id(name) if is_object(name) else variables[name])
-        return found
+        filled = [(entry.path, fill(entry.fields, value)) for entry in folder.entries]
+        self.objects: dict[str, Data] = dict(filled)
+        self._aliases = [fields for path, fields in filled if path == "identity/entity-alias"]
 
     def find(self, test: Entry) -> Subject:
         """``test.path`` is the path of a user, role, entity or group, or has names of policies. Raises FolderError."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import field
 from typing import Any, Literal
 
 from ...framework.clock import moment, rfc3339
@@ -40,7 +39,7 @@ class FolderStatus:
     unchanged: int = 0
     changes: tuple[dict[str, Any], ...] = ()  # the last ones that were made, or in the mode ``report`` would be
     kept: tuple[Kept, ...] = ()
-    problems: tuple[str, ...] = field(default=())
+    problems: tuple[str, ...] = ()
 
     @property
     def differences(self) -> int:

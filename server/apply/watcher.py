@@ -153,8 +153,7 @@ class Watcher:
 
     def _send(self, kind: str, details: Mapping[str, str]) -> None:
         if self._core.namespaces is not None:
-            folder = {"folder": self.status.path}
-            self._core.namespaces.events.applied(self.status.namespace, kind, {**folder, **details})
+            self._core.namespaces.events.applied(self.status.namespace, kind, {"folder": self.status.path, **details})
 
 
 def _names(objects: Sequence[Change | Kept]) -> str:
