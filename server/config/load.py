@@ -18,7 +18,7 @@ from .decode import decode
 from .directives import directives
 from .errors import ConfigError
 from .listener import ListenerConfig
-from .model import PEER, SealConfig, ServerConfig, StorageConfig, UserLockoutConfig
+from .model import PEER, SealConfig, ServerConfig, UserLockoutConfig
 
 _T = TypeVar("_T")
 
@@ -194,14 +194,9 @@ def _with_environment(config: ServerConfig, environ: Mapping[str, str]) -> Serve
     if config.registration is not None:
         named = {"namespace": variable("K8S_NAMESPACE", environ), "pod_name": variable("K8S_POD_NAME", environ)}
         values["registration"] = replace(config.registration, **{name: text for name, text in named.items() if text})
-    for name in ("storage", "ha_storage"):
-        store: StorageConfig | None = getattr(config, name)
-        extra = {
-            option: text
-            for key, option in _STORE_VARIABLES.get(store.type if store else "", {}).items()
-            if (text := variable(key, environ))
-        }
-        if store and extra:
+    for name, store in (("storage", config.storage), ("ha_storage", config.ha_storage)):
+        if store and (options := _STORE_VARIABLES.get(store.type)):
+            extra = {option: text for key, option in options.items() if (text := variable(key, environ))}
             values[name] = replace(store, options=MappingProxyType({**store.options, **extra}))
     return replace(config, **values)
 

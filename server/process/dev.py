@@ -218,14 +218,8 @@ def _write_private(path: Path, content: Mapping[str, object]) -> None:
 
 def write_cluster_json(path: Path, url: str, ca_file: Path | None, keys: DevKeys | None) -> None:
     """Write the server's address, CA and root token for test harnesses (``-dev-cluster-json``)."""
-    _write_private(
-        path,
-        {
-            "nodes": [{"api_address": url}],
-            "ca_cert_path": str(ca_file or ""),
-            "root_token": keys.root_token if keys else "",
-        },
-    )
+    token = keys.root_token if keys else ""
+    _write_private(path, {"nodes": [{"api_address": url}], "ca_cert_path": str(ca_file or ""), "root_token": token})
 
 
 def remove_cluster_json(path: Path, url: str = "") -> None:

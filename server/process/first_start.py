@@ -64,15 +64,14 @@ async def first_start(core: Core) -> None:
 
 async def _is_active(core: Core) -> bool:
     """Whether this node is the active one. Waits for the election in a cluster."""
-    try:
+    with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_PATIENCE):
             while core.namespaces is None or not core.namespaces.active:
                 if core.seal.sealed:
                     return False
                 await asyncio.sleep(0.05)
-    except TimeoutError:
-        return False
-    return True
+            return True
+    return False
 
 
 class _Requests:

@@ -58,11 +58,8 @@ def load(path: str, environ: Mapping[str, str]) -> Plan:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
     except ValueError as error:  # HclError or UnicodeDecodeError
         raise ConfigError(f"{path}: {error if isinstance(error, HclError) else 'is not UTF-8 text'}") from None
-    problems = [
-        f'{path}: requires one {name} block: {name} "TYPE" {{ ... }}' for name in _BLOCKS if len(blocks[name]) != 1
-    ]
-    if problems:
-        raise ConfigError(*problems)
+    if wrong := [name for name in _BLOCKS if len(blocks[name]) != 1]:
+        raise ConfigError(*(f'{path}: requires one {name} block: {name} "TYPE" {{ ... }}' for name in wrong))
     stores = {}
     for name, [((type_,), block, line)] in blocks.items():
         options = dict(OPTIONS.parse(block))
@@ -107,8 +104,7 @@ async def run(
                 raise StoreError("the source is empty: does its configuration name the right place?")
             there = {"id": secrets.token_hex(16), "after": ""} | ({"adoption": True} if plan.adoption else {})
             await destination.commit({NOTE: orjson.dumps(there)})
-            await source.commit({NOTE: orjson.dumps({"id": there["id"]})})
-        elif here is None and not there["after"]:  # interrupted between the two notes
+        if here is None and not there["after"]:  # also after an interruption between the two notes
             await source.commit({NOTE: orjson.dumps({"id": there["id"]})})
         elif here is None or here["id"] != there["id"]:
             raise StoreError("the destination is part of another migration: finish that, or abandon it with -reset")
@@ -158,9 +154,7 @@ async def reset(plan: Plan) -> int:
     without a note is not changed. Returns how many entries were removed. Raises StoreError."""
     async with AsyncExitStack() as stack:
         source, destination = await _open(plan, stack)
-        removed = 0
-        if await _note(destination) is not None:
-            removed = await _clear(destination)
+        removed = 0 if await _note(destination) is None else await _clear(destination)
         await source.commit({NOTE: None})
         return removed
 

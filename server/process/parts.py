@@ -49,8 +49,6 @@ def make_leaving_seal(config: ServerConfig) -> SealGroup | None:
 
 
 def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
-    from ...storage.seals.group import SealGroup
-
     seals = make_each_seal(configs)
     return SealGroup(seals) if seals else None
 
@@ -68,7 +66,7 @@ def make_each_seal(configs: Iterable[SealConfig]) -> dict[str, Seal]:
 def check_audits(config: ServerConfig) -> None:
     """Raise ConfigError if an audit device cannot be created, without which the server could not be unsealed."""
     for audit in config.audits:
-        _check_audit(audit, prefixes=config.allow_audit_log_prefixing)
+        _check_audit(audit, config)
 
 
 def problems(config: ServerConfig) -> Iterator[str]:
@@ -76,12 +74,11 @@ def problems(config: ServerConfig) -> Iterator[str]:
     they may exist on the server's machine."""
     from ..http.tls import without_files
 
-    prefixes = config.allow_audit_log_prefixing
     checks: list[Callable[[], object]] = [
         partial(_check_store, config.storage),
         partial(make_seal, config),
         partial(make_leaving_seal, config),
-        *(partial(_check_audit, audit, prefixes=prefixes) for audit in config.audits),
+        *(partial(_check_audit, audit, config) for audit in config.audits),
         *(partial(without_files, listener) for listener in config.listeners if not listener.tls_disable),
     ]
     for check in checks:
@@ -101,13 +98,13 @@ def _check_store(store: StorageConfig | None) -> None:
         getattr(factory, "check_config", factory.from_config)(store.options)
 
 
-def _check_audit(audit: AuditConfig, *, prefixes: bool) -> None:
+def _check_audit(audit: AuditConfig, config: ServerConfig) -> None:
     from ..audit.entry import Formatter
     from ..audit.options import Options
 
     with _named(audit.origin):
         options = Options(audit.options)
-        Formatter(options, b"", prefixes=prefixes)
+        Formatter(options, b"", prefixes=config.allow_audit_log_prefixing)
         _found("audit", audit.type)(options)
 
 

@@ -153,10 +153,7 @@ class _Process:
     def url(self) -> str:
         """The URL of the server for clients on this machine."""
         listener = next((each for each in self.listeners if each.config.type == "tcp"), self.listeners[0])
-        for wildcard, local in (("://[::]:", "://127.0.0.1:"), ("://0.0.0.0:", "://127.0.0.1:")):
-            if wildcard in listener.url:
-                return listener.url.replace(wildcard, local)
-        return listener.url
+        return listener.url.replace("://[::]:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
 
     async def serve(self, signals: Signals) -> None:
         """Open the store and answer requests, until a signal or the loss of the store ends this."""

@@ -106,13 +106,10 @@ class Registration:
             async with asyncio.timeout(_SECONDS):
                 tls = await asyncio.to_thread(client_context, trusted)
                 answer = await send("PATCH", url, body, tls, headers=headers)
-                reason = "" if answer.status < 300 else _reason(answer.read())
+                refusal = b"" if answer.status < 300 else answer.read()
         except (HTTPException, OSError, ValueError) as error:
             raise Unavailable(f"the API server cannot be reached: {error or 'no answer in time'}") from None
-        if reason:
+        if answer.status >= 300:
+            reason = str((object_in(refusal) or {}).get("message") or "no reason given")[:255]
             raise Unavailable(f"the API server answered {answer.status}: {reason}")
         self._told = labels
-
-
-def _reason(raw: bytes) -> str:
-    return str((object_in(raw) or {}).get("message") or "no reason given")[:255]
