@@ -70,10 +70,7 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
 
 
 def _system(found: Check) -> None:
-    found.add(
-        "Check Versions",
-        message=f"Python {platform.python_version()}, {ssl.OPENSSL_VERSION}.",
-    )
+    found.add("Check Versions", message=f"Python {platform.python_version()}, {ssl.OPENSSL_VERSION}.")
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if most != resource.RLIM_INFINITY and most < _FILES:
         advice = "Raise it: LimitNOFILE of the systemd unit, or nofile in limits.conf."
@@ -116,15 +113,12 @@ def _telemetry(found: Check, config: ServerConfig) -> None:
         found.advice = "Remove this setting if you use Prometheus."
     else:
         found.message = "Metrics are served at sys/metrics, as JSON and for Prometheus."
-    if config.telemetry.otlp_endpoint:
-        try:
-            traces = tracing(config)
-        except ConfigError as error:
-            found.add("Check Traces", ERROR, str(error))
-        else:
-            assert traces is not None
+    try:
+        if (traces := tracing(config)) is not None:
             traces.close()
             found.add("Check Traces", message=f"Traces are sent to {config.telemetry.otlp_endpoint}.")
+    except ConfigError as error:
+        found.add("Check Traces", ERROR, str(error))
 
 
 def _described(found: Check, config: ApplyConfig) -> None:
@@ -160,21 +154,18 @@ def _seal(root: Check, config: ServerConfig, skip: Collection[str]) -> None:
         root.add("Create Vault Server Configuration Seals", ERROR, str(error))
         return
     root.add("Create Vault Server Configuration Seals", message=f"The seal is {seal.type}.")
+    found = root.add("Check Autounseal Encryption")
     if "autounseal" in skip:
-        root.add("Check Autounseal Encryption", SKIPPED, "as told by -skip")
+        found.status, found.message = SKIPPED, "as told by -skip"
     elif isinstance(seal, ShamirSeal):
-        root.add("Check Autounseal Encryption", SKIPPED, "A server with a Shamir seal is unsealed manually.")
+        found.status, found.message = SKIPPED, "A server with a Shamir seal is unsealed manually."
     else:
+        advice = "Another seal can still unseal the server. Repair this one."
         try:
-            failures = asyncio.run(_try(seal))
+            for name, reason in asyncio.run(_try(seal)).items():
+                found.add(f"Check Seal {name}", WARNING, reason, advice)
         except CaveauError as error:
-            root.add("Check Autounseal Encryption", ERROR, str(error))
-            return
-        found = root.add("Check Autounseal Encryption")
-        for name, reason in failures.items():
-            found.add(
-                f"Check Seal {name}", WARNING, reason, "Another seal can still unseal the server. Repair this one."
-            )
+            found.status, found.message = ERROR, str(error)
 
 
 async def _try(seal: SealGroup) -> Mapping[str, str]:

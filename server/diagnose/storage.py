@@ -57,12 +57,8 @@ def _place(found: Check, path: Path, file: Path | None) -> bool:
 
     folder = file.parent if file else path
     if not folder.is_dir():
-        found.add(
-            "Check Storage Directory",
-            WARNING,
-            f"{folder} does not exist yet.",
-            "The server creates it, if it has permission.",
-        )
+        advice = "The server creates it, if it has permission."
+        found.add("Check Storage Directory", WARNING, f"{folder} does not exist yet.", advice)
         return False
     owner = folder.stat().st_uid
     if path.exists():  # the directory around a file may be for other programs too
