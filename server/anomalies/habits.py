@@ -45,10 +45,8 @@ class Habit(Generic[T]):
 
     def state(self) -> list[Any]:
         """For ``restore``."""
-        repeated: list[T] = []
-        once: list[T] = []
-        for value, last in self.known.items():
-            (once if last < 0 else repeated).append(value)
+        repeated = [value for value, last in self.known.items() if last >= 0]
+        once = [value for value, last in self.known.items() if last < 0]
         return [self.used, repeated, once]
 
     def restore(self, state: list[Any]) -> None:

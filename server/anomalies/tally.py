@@ -56,19 +56,17 @@ class Tally:
             _, operation, path, address, result = key
             token, namespace, mount = details[key]
             name = "" if token is None else shown_name(token.display_name, token.policies, token.entity_id, token.meta)
-            yield (
-                Access(
-                    now,
-                    "" if token is None else token.entity_id,
-                    name,
-                    operation,
-                    namespace.path,
-                    path,
-                    "" if mount is None else mount.point,
-                    address,
-                    login=result == _LOGIN,
-                    refused=result == _REFUSED,
-                    read=result == _READ,
-                ),
-                count,
+            access = Access(
+                now,
+                "" if token is None else token.entity_id,
+                name,
+                operation,
+                namespace.path,
+                path,
+                "" if mount is None else mount.point,
+                address,
+                login=result == _LOGIN,
+                refused=result == _REFUSED,
+                read=result == _READ,
             )
+            yield access, count

@@ -39,11 +39,7 @@ class Watcher:
     """``tally`` gets the requests. ``recent`` has the last findings. ``on_finding`` is called for each of them."""
 
     def __init__(
-        self,
-        limits: AnomalyDetectionConfig,
-        clock: Clock,
-        metrics: Metrics,
-        on_finding: Callable[[Finding], None] = lambda finding: None,
+        self, limits: AnomalyDetectionConfig, clock: Clock, metrics: Metrics, on_finding: Callable[[Finding], None]
     ) -> None:
         self._on_finding = on_finding
         self.tally = Tally()

@@ -87,20 +87,18 @@ class Client:
         await self._post(offered[kind]["url"], {})
         await self._wait(url, "pending")
 
-    async def _wait(self, url: str, *meanwhile: str) -> dict[str, Any]:
-        """Poll ``url`` while its status is one of ``meanwhile``. Raises AcmeError if the final status is not valid."""
+    async def _wait(self, url: str, meanwhile: str) -> dict[str, Any]:
+        """Poll ``url`` while its status is ``meanwhile``. Raises AcmeError if the final status is not valid."""
         try:
             async with asyncio.timeout(_PATIENCE):
-                while (found := (await self._post(url))[1])["status"] in meanwhile:  # noqa: ASYNC110 - it is elsewhere
+                while (found := (await self._post(url))[1])["status"] == meanwhile:  # noqa: ASYNC110 - it is elsewhere
                     await asyncio.sleep(_PAUSE)
         except TimeoutError:
             raise AcmeError(f"the ACME server has not finished within {_PATIENCE:.0f} seconds") from None
         if found["status"] != "valid":
             reasons = [each.get("error") for each in (found, *found.get("challenges", ()))]
-            raise AcmeError(
-                "; ".join(map(_reason, filter(None, reasons)))
-                or f"the ACME server reports the status {found['status']}"
-            )
+            said = "; ".join(map(_reason, filter(None, reasons)))
+            raise AcmeError(said or f"the ACME server reports the status {found['status']}")
         return dict(found)
 
     async def _post(self, url: str, payload: Any = None) -> tuple[str, Any]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import hashlib
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
@@ -55,7 +54,7 @@ class Pair:
     @property
     def fingerprint(self) -> str:
         """The SHA-256 fingerprint, in the format of ``openssl x509 -fingerprint -sha256``."""
-        return hashlib.sha256(self.certificate.public_bytes(Encoding.DER)).digest().hex(":").upper()
+        return self.certificate.fingerprint(hashes.SHA256()).hex(":").upper()
 
     def renewal(self, names: Sequence[str], directory: str) -> float:
         """Return when to replace the certificate, in seconds since the epoch. 0 (now) if it does not cover all

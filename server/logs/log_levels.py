@@ -84,9 +84,7 @@ def one(name: str) -> int | None:
 
 def level_of(name: str) -> int:
     """The level for the logger with this name in Python: its own, or that of the nearest parent."""
-    if not _single:
-        return _base[0]
-    while name:
+    while _single and name:
         if (level := _single.get(name)) is not None:
             return level
         name = name.rpartition(".")[0]

@@ -154,11 +154,9 @@ class RotatingFile(logging.FileHandler):
 
     def reopen(self) -> None:
         """Open the file with the configured name again, after another program has moved the old one."""
-        self.acquire()
-        try:
+        assert self.lock is not None
+        with self.lock:
             self._open_again()
-        finally:
-            self.release()
 
 
 def archives(path: Path) -> list[Path]:

@@ -10,7 +10,6 @@ import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from functools import partial
 from itertools import groupby, repeat
 from pathlib import Path
 from typing import Any
@@ -187,7 +186,7 @@ async def opened(file: Path, *, of_vault: bool = False) -> AsyncIterator[Opened]
     be one of Vault or OpenBao, which cannot be unsealed here. Raises InvalidRequest."""
     folder = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix="caveau-snapshot-"))
     try:
-        archive = await asyncio.to_thread(partial(unpack, of_vault=of_vault), file, folder)
+        archive = await asyncio.to_thread(unpack, file, folder, of_vault=of_vault)
         state = await asyncio.to_thread(State, archive.state)
         try:
             yield Opened(archive.meta, state)

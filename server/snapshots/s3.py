@@ -186,9 +186,8 @@ def _encryption(options: Mapping[str, Any]) -> dict[str, str]:
     """The headers that tell the bucket how to encrypt an object."""
     if options["aws_s3_enable_kms"]:
         key = options["aws_s3_kms_key"]
-        return {"x-amz-server-side-encryption": "aws:kms"} | (
-            {"x-amz-server-side-encryption-aws-kms-key-id": key} if key else {}
-        )
+        named = {"x-amz-server-side-encryption-aws-kms-key-id": key} if key else {}
+        return {"x-amz-server-side-encryption": "aws:kms", **named}
     if options["aws_s3_server_side_encryption"]:
         return {"x-amz-server-side-encryption": "AES256"}
     return {}

@@ -20,7 +20,6 @@ from ...framework.metrics import Metrics, Value, value
 from ...framework.records import dataclass
 from ...framework.storage import View
 from ...framework.stored_record import StoredRecord
-from ...framework.tasks import wait_at_most
 from ...storage.copying import Steady
 from ...storage.snapshots.scratch import create
 from ...storage.snapshots.trial import tried
@@ -111,9 +110,8 @@ class Schedules:
 
     async def close(self) -> None:
         work, self._work = self._work, None
-        if work is not None:
-            await tasks.end(work)
-            self._metrics.drop("snapshots")
+        await tasks.end(work)
+        self._metrics.drop("snapshots")
         self.all, self.statuses, self.under_way, self._store = {}, {}, {}, None
 
     # Configuration
@@ -147,7 +145,7 @@ class Schedules:
             if self.all:
                 due = min(status.due for status in self.statuses.values())
                 pause = min(max(due - self._clock.time(), 0.0), _LOOK)
-            await wait_at_most(pause, self._changed)
+            await tasks.wait_at_most(pause, self._changed)
 
     async def take_due(self) -> None:
         """Take all snapshots that are due, one after the other."""
@@ -173,8 +171,6 @@ class Schedules:
             place = schedule.target()
             self.under_way[schedule.name] = started, place.url(name)
             await self._put(place, name)
-        except asyncio.CancelledError:
-            raise
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
             due = started + min(schedule.interval, _RETRY)

@@ -78,10 +78,9 @@ class InFolder:
                 shutil.copyfileobj(source, copy, 1 << 20)
                 copy.sync()
             part.rename(self.path / name)
-        except BaseException:
-            with contextlib.suppress(OSError):
+        finally:
+            with contextlib.suppress(OSError):  # it is gone if all went well
                 part.unlink()
-            raise
         sync_path(self.path)
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:

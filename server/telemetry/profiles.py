@@ -8,8 +8,9 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
+from traceback import walk_stack
 from types import FrameType
 
 _ROOT = Path(__file__).parents[3]
@@ -24,7 +25,7 @@ def tasks() -> str:
         frames = [_place(frame) for frame in reversed(task.get_stack(limit=_DEEP))]
         found["task\n" + "\n".join(f"#\t{each}" for each in frames)] += 1
     for frame in sys._current_frames().values():
-        found["thread\n" + "\n".join(f"#\t{_place(each)}" for each in _frames(frame))] += 1
+        found["thread\n" + "\n".join(f"#\t{each}" for each in _stack(frame))] += 1
     shown = [f"{count} {text}" for text, count in found.most_common()]
     return "\n\n".join([f"{sum(found.values())} tasks and threads", *shown]) + "\n"
 
@@ -49,17 +50,14 @@ def processor(seconds: float) -> str:
     while time.monotonic() < end:
         for ident, frame in sys._current_frames().items():
             if ident != me:
-                seen[";".join(reversed([_place(each) for each in _frames(frame)]))] += 1
+                seen[";".join(reversed(_stack(frame)))] += 1
         time.sleep(_PERIOD)
     return "".join(f"{stack} {count}\n" for stack, count in seen.most_common())
 
 
-def _frames(frame: FrameType | None) -> Iterator[FrameType]:
-    for _ in range(_DEEP):
-        if frame is None:
-            return
-        yield frame
-        frame = frame.f_back
+def _stack(frame: FrameType) -> list[str]:
+    """The places of a thread, the innermost first."""
+    return [_place(each) for each, _ in islice(walk_stack(frame), _DEEP)]
 
 
 def _place(frame: FrameType) -> str:
