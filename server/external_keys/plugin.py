@@ -96,9 +96,11 @@ def load(config: Settings, host: Host) -> KeySource:
 def check_moved(old: Settings, changes: Settings) -> None:
     """Raise InvalidRequest if a request changes where a stored secret is sent, but does not contain the secret.
     Otherwise, everybody who may change the configuration could have the secret sent to a server of their own."""
-    address, secret = _SENT_TO.get(old["plugin"], ("", ""))
-    if old.get(secret) and changes.get(address, old.get(address)) != old.get(address) and not changes.get(secret):
-        raise InvalidRequest(f"{address} has changed: the same request must also contain {secret}, which is sent there")
+    for address, secret in _SENT_TO.values():  # of all plugins, since one request can change it, and another back
+        if old.get(secret) and changes.get(address, old.get(address)) != old.get(address) and not changes.get(secret):
+            raise InvalidRequest(
+                f"{address} has changed: the same request must also contain {secret}, which is sent there"
+            )
 
 
 def texts(settings: Settings, known: Sequence[str], required: Sequence[str] = ()) -> dict[str, str]:

@@ -30,3 +30,11 @@ async def test_a_configuration_without_a_secret_can_change(server):
     await server.call("update", CONFIG, {"plugin": "awskms", "endpoint": "https://a.example", "verify": False})
     await server.call("patch", CONFIG, {"endpoint": "https://b.example", "verify": False})
     assert (await server.call("read", CONFIG)).data["endpoint"] == "https://b.example"
+
+
+async def test_the_address_cannot_be_changed_by_way_of_another_plugin(server):
+    stored = {"plugin": "transit", "address": "https://a.example", "token": "s", "verify": False}
+    await server.call("update", CONFIG, stored)
+    await server.call("patch", CONFIG, {"plugin": "pkcs11", "verify": False})
+    with pytest.raises(InvalidRequest, match=r"address has changed.*contain token"):
+        await server.call("patch", CONFIG, {"plugin": "transit", "address": "https://b.example", "verify": False})
