@@ -41,7 +41,7 @@ class WebhookRoutes(SystemRoutes):
     @list_("events/webhooks", in_namespaces=True)
     async def list_webhooks(self, req: CoreRequest, p: PageParams) -> dict[str, Any]:
         """List the webhooks."""
-        return {"keys": existing(await req.root.list(stored(req.tenant.namespace).path, p.after, p.limit))}
+        return {"keys": existing(await req.root.list(stored(req.tenant.namespace).path, p.after, max(p.limit, 0)))}
 
     @read("events/webhooks/{name}", in_namespaces=True)
     async def read_webhook(self, req: CoreRequest, p: WebhookName) -> Response:

@@ -50,6 +50,11 @@ async def test_events_are_posted_in_their_order_with_a_signature(server, receive
     assert receiver.posted.empty()
 
 
+async def test_a_negative_limit_lists_all_as_in_other_lists(server, receiver):
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"})
+    assert (await server.call("list", "sys/events/webhooks", {"limit": -1})).data == {"keys": ["chat"]}
+
+
 async def test_what_fails_is_posted_again_and_blocks_nothing_else(server, receiver):
     receiver.answers = [500]
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*", "secret": SECRET})
