@@ -79,9 +79,7 @@ def without(entry: dict[str, Any], excluded: tuple[Exclusion, ...]) -> dict[str,
     """Remove the excluded fields from ``entry``, which is modified. All conditions are tested on the complete entry."""
     for fields in [each.fields for each in excluded if each.test(entry)]:
         for *above, last in fields:
-            parent: Any = entry
-            for part in above:
-                parent = parent.get(part) if isinstance(parent, dict) else None
+            parent = _at(entry, above)
             if isinstance(parent, dict):
                 parent.pop(last, None)
     return entry
@@ -93,7 +91,7 @@ def _pointer(text: object) -> tuple[str, ...]:
     return tuple(part.replace("~1", "/").replace("~0", "~") for part in text[1:].split("/"))
 
 
-def _at(entry: Entry, pointer: tuple[str, ...]) -> Any:
+def _at(entry: Entry, pointer: Iterable[str]) -> Any:
     found: Any = entry
     for part in pointer:
         if isinstance(found, Mapping):

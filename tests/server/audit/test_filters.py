@@ -92,3 +92,9 @@ async def test_a_device_gets_what_it_wants(audited):
     entries = audited.entries()
     assert [entry["type"] for entry in entries] == ["request", "response"]
     assert all("data" not in entry["request"] for entry in entries)
+
+
+def test_a_field_of_an_object_in_a_list_is_left_out():
+    entry = {"request": {"data": {"users": [{"name": "ann", "password": "a"}, {"name": "bob"}]}}}
+    excluded = exclusions('[{"fields": ["/request/data/users/0/password", "/request/data/users/2/name"]}]')
+    assert without(entry, excluded) == {"request": {"data": {"users": [{"name": "ann"}, {"name": "bob"}]}}}
