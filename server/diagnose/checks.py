@@ -13,6 +13,7 @@ from pathlib import Path
 
 from ...framework.errors import CaveauError, InvalidRequest, StoreError
 from ...framework.files import obstacle
+from ...framework.optional_packages import MissingExtra
 from ...storage.seals.group import SealGroup
 from ...storage.seals.shamir import ShamirSeal
 from ..apply.entry import FolderError
@@ -117,7 +118,7 @@ def _telemetry(found: Check, config: ServerConfig) -> None:
         if (traces := tracing(config)) is not None:
             traces.close()
             found.add("Check Traces", message=f"Traces are sent to {config.telemetry.otlp_endpoint}.")
-    except ConfigError as error:
+    except (ConfigError, MissingExtra) as error:
         found.add("Check Traces", ERROR, str(error))
 
 

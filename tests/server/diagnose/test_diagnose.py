@@ -8,6 +8,7 @@ import os
 import resource
 import shutil
 import socket
+import sys
 from collections import namedtuple
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -299,3 +300,12 @@ def test_files_that_describe_the_server(diagnosed, tmp_path):
     files.write_text(files.read_text() + "\ntests: {shop: {cannot: {read: shop}}}")
     (check,) = named(diagnosed(text=f'apply "{files}" {{}}'), f"Check Files in {files}")
     assert (check.status, check.message.split(": ")[1]) == ("error", "shop can read shop")
+
+
+def test_missing_packages_for_traces_are_reported_like_other_errors(diagnosed, monkeypatch):
+    monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.http.trace_exporter", None)
+    found = diagnosed(text='telemetry {\n otlp_endpoint = "http://127.0.0.1:1"\n}')
+    (traces,) = named(found, "Check Traces")
+    assert traces.status == "error"
+    assert "pip install 'caveau[otel]'" in traces.message
+    assert named(found, "Start Listeners")
