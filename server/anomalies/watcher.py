@@ -141,4 +141,4 @@ class Watcher:
             async with asyncio.timeout(_SAVE_SECONDS):
                 await store.run(keep)
         except (CaveauError, TimeoutError) as error:  # for example, this node is no longer the active one
-            _log.info("what is known about clients was not stored: %s", error or "it took too long")
+            _log.info("what is known about clients was not stored: %s", str(error) or "it took too long")

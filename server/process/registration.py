@@ -74,7 +74,7 @@ class Registration:
             async with asyncio.timeout(_LEAVE_SECONDS):
                 await self._tell({**self._told, "vault-active": "false", "vault-sealed": "true"})
         except (CaveauError, TimeoutError) as error:
-            _log.warning("the labels of the pod still say that the server runs: %s", error or "no answer in time")
+            _log.warning("the labels of the pod still say that the server runs: %s", str(error) or "no answer in time")
 
     async def _labels(self) -> Mapping[str, str]:
         core, role = self._core, self._core.role
@@ -108,7 +108,7 @@ class Registration:
                 answer = await send("PATCH", url, body, tls, headers=headers)
                 refusal = b"" if answer.status < 300 else answer.read()
         except (HTTPException, OSError, ValueError) as error:
-            raise Unavailable(f"the API server cannot be reached: {error or 'no answer in time'}") from None
+            raise Unavailable(f"the API server cannot be reached: {str(error) or 'no answer in time'}") from None
         if answer.status >= 300:
             reason = str((object_in(refusal) or {}).get("message") or "no reason given")[:255]
             raise Unavailable(f"the API server answered {answer.status}: {reason}")

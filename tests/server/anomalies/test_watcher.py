@@ -123,3 +123,12 @@ async def test_the_detection_can_be_disabled():
 
 def test_the_detection_is_enabled_by_default():
     assert not ServerConfig().anomaly_detection.disabled
+
+
+async def test_the_log_says_if_storing_what_is_known_takes_too_long(server, caplog, monkeypatch):
+    await server.core.anomalies.loaded.wait()
+    await reads(server, server.root, "a")
+    monkeypatch.setattr("caveau.server.anomalies.watcher._SAVE_SECONDS", 0)
+    with caplog.at_level(logging.INFO, "caveau"):
+        await server.seal()
+    assert "was not stored: it took too long" in caplog.text

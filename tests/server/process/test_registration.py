@@ -95,3 +95,12 @@ def test_the_pod_is_named_in_the_configuration_or_by_the_environment(tmp_path):
     assert load([str(file)], {}).registration == RegistrationConfig(namespace="a", pod_name="b")
     config = load([str(file)], {"VAULT_K8S_POD_NAME": "c", "BAO_K8S_NAMESPACE": "d"})
     assert config.registration == RegistrationConfig(namespace="d", pod_name="c")
+
+
+@pytest.mark.parametrize("limit", ["_SECONDS", "_LEAVE_SECONDS"])
+async def test_the_log_says_if_the_api_server_does_not_answer_in_time(api, caplog, monkeypatch, limit):
+    registered = Registration(Server().core, RegistrationConfig(pod_name="caveau-0"))
+    await registered._update()
+    monkeypatch.setattr(registration, limit, 0)
+    await registered.leave()
+    assert "no answer in time" in caplog.text
