@@ -82,6 +82,8 @@ def without(entry: dict[str, Any], excluded: tuple[Exclusion, ...]) -> dict[str,
             parent = _at(entry, above)
             if isinstance(parent, dict):
                 parent.pop(last, None)
+            elif isinstance(parent, list) and _at(entry, (*above, last)) is not None:
+                parent[int(last)] = None  # the others keep their places, to which further pointers may refer
     return entry
 
 

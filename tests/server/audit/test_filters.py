@@ -98,3 +98,8 @@ def test_a_field_of_an_object_in_a_list_is_left_out():
     entry = {"request": {"data": {"users": [{"name": "ann", "password": "a"}, {"name": "bob"}]}}}
     excluded = exclusions('[{"fields": ["/request/data/users/0/password", "/request/data/users/2/name"]}]')
     assert without(entry, excluded) == {"request": {"data": {"users": [{"name": "ann"}, {"name": "bob"}]}}}
+
+
+def test_an_item_of_a_list_becomes_null():
+    excluded = exclusions('[{"fields": ["/keys/0", "/keys/1", "/keys/7", "/keys/x"]}]')
+    assert without({"keys": ["a", "b", "c"]}, excluded) == {"keys": [None, None, "c"]}
