@@ -321,7 +321,7 @@ def _tls_reason(error: ssl.SSLError, address: Address) -> str:
 def _plain_reason(error: Exception, address: Address) -> str:
     if address.scheme == "http" and address.loopback and _answers_tls(address):
         return _is_tls(address)
-    return f"http: {error or type(error).__name__}"
+    return f"http: {str(error) or type(error).__name__}"
 
 
 def _is_tls(address: Address) -> str:

@@ -95,7 +95,7 @@ class LoggingIn(Members):
         try:
             return await self._threads.run(Directory(config.at(self.clock.time())), work)
         except (DirectoryError, TimeoutError) as error:
-            _log.warning("%s: %s", self.context.mount_point, error or "the directory did not answer in time")
+            _log.warning("%s: %s", self.context.mount_point, str(error) or "the directory did not answer in time")
             raise ServiceFailed(
                 "ldap operation failed: the directory cannot be reached; the server's log says why", temporary=True
             ) from None

@@ -126,7 +126,7 @@ class Configured(AccountEngine):
         try:
             return await self._threads.run(Directory(config, bind_passwords), work)
         except (NoAnswer, TimeoutError) as error:
-            raise AccountFailed(f"the directory did not answer: {error or 'it took too long'}") from None
+            raise AccountFailed(f"the directory did not answer: {str(error) or 'it took too long'}") from None
         except DirectoryError as error:
             raise Refused(str(error)) from None
 
