@@ -5,11 +5,11 @@ from __future__ import annotations
 import base64
 import os
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
 from typing import Any
 
 from ...framework.errors import InvalidRequest
 from ...framework.listing import leaves
+from ...framework.messages import NOTHING
 from ...framework.records import dataclass
 from ...storage.barrier import KEYRING, ROOT
 from ...storage.keyring import KEY_SIZE
@@ -18,8 +18,6 @@ from ...storage.seals.shamir import ShamirSeal
 from .root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
 from .shares import ShareConfig, checked, deal, shown
 from .unseal import SealCore
-
-_NOTHING: Mapping[str, bytes] = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +43,7 @@ async def initialize(
     recovery_shares: int = 0,
     recovery_threshold: int = 0,
     recovery_pgp_keys: Sequence[str] = (),
-    entries: Mapping[str, bytes] = _NOTHING,
+    entries: Mapping[str, bytes] = NOTHING,
     with_token: bool = True,
     stay_open: bool = False,
     existing: ExistingKey | None = None,
@@ -88,22 +86,26 @@ async def initialize(
             raise InvalidRequest("Vault is already initialized")
         if core.hooks.on_initialize is not None:
             await core.hooks.on_initialize()
-        answer = await _initialize(core, config, keys, token_key, entries, with_token=with_token, existing=existing)
+        was_empty = not await core.physical.list("", limit=1)
+        answer = await _create_keys(core, config, keys, entries, existing)
+        try:
+            await core.hooks.on_unseal(core.barrier)
+            token = await core.hooks.create_root_token() if with_token else ""
+            if token_key:
+                token = base64.b64encode(token_key.encrypt(token.encode())).decode()
+        except BaseException:
+            await core.close_barrier()
+            await _undo(core, was_empty)
+            raise
         if core.by_shares and not stay_open:
             await core.close_barrier()
-        return answer
+        return answer | {"root_token": token}
 
 
-async def _initialize(
-    core: SealCore,
-    config: ShareConfig,
-    keys: list[PgpKey],
-    token_key: PgpKey | None,
-    more: Mapping[str, bytes],
-    *,
-    with_token: bool,
-    existing: ExistingKey | None,
+async def _create_keys(
+    core: SealCore, config: ShareConfig, keys: list[PgpKey], more: Mapping[str, bytes], existing: ExistingKey | None
 ) -> dict[str, Any]:
+    """Store the first keys, which opens the barrier. Returns the new shares in the API's format."""
     root_key = os.urandom(KEY_SIZE)
     shared_key = os.urandom(KEY_SIZE) if existing is None else existing.key
     shares = deal(shared_key, config, keys) if config.shares and existing is None else []
@@ -118,19 +120,8 @@ async def _initialize(
         if config.shares:
             raw[RECOVERY_KEY] = await core.mechanism.wrap(shared_key)
             answer |= {f"recovery_{name}": texts for name, texts in shown(shares).items()}
-
-    was_empty = not await core.physical.list("", limit=1)
     await core.barrier.initialize(root_key, core.clock.time(), raw, entries)
-    try:
-        await core.hooks.on_unseal(core.barrier)
-        token = await core.hooks.create_root_token() if with_token else ""
-        if token_key:
-            token = base64.b64encode(token_key.encrypt(token.encode())).decode()
-    except BaseException:
-        await core.close_barrier()
-        await _undo(core, was_empty)
-        raise
-    return answer | {"root_token": token}
+    return answer
 
 
 async def _undo(core: SealCore, was_empty: bool) -> None:
