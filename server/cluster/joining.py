@@ -29,49 +29,25 @@ from ...storage.seals.shamir import ShamirSeal
 from ..config import join_address
 from ..seal.root_key import WrongShares
 from ..seal.shares import ShareConfig
+from ..seal.unseal import Invitation, SealCore
 from . import proof
 from .certificates import SKEW, Credentials
 from .proof import Answer
 from .settings import JoinTarget
 
 if TYPE_CHECKING:
-    from ..seal.unseal import SealCore
     from .cluster import Cluster
-
-    PeerUnseal = Callable[[SealCore], Awaitable[object]]
 
 _log = logging.getLogger(__name__)
 
 _AGAIN = 2.0  # seconds between attempts
 _REQUEST_SECONDS = 15.0
 
+_Opening = Callable[[SealCore], Awaitable[object]]
+
 
 class Refused(StoreError):
     status = 400  # the cluster does not admit this node; the message says what to do
-
-
-class Invitation:
-    """A cluster that this node can join as soon as people give the shares of the cluster's unseal key."""
-
-    def __init__(self, joining: Joining, targets: Sequence[JoinTarget], config: ShareConfig, non_voter: bool) -> None:
-        self.config = config
-        self._joining, self._targets, self._non_voter = joining, targets, non_voter
-
-    async def accept(self, secret: bytes) -> None:
-        """Join the cluster with ``secret``, the key from the shares. The server is unsealed when the cluster's data has
-        arrived. Raises WrongShares, or CaveauError that says why joining failed; the shares can be given again."""
-        if not self._joining.admitted:
-            await self._joining.attempt(self._targets, partial(self._show, secret))
-            self._joining.then(lambda seal: seal.open_with(secret))
-
-    async def _show(self, secret: bytes, where: Leader, target: JoinTarget) -> None:
-        # Get a new challenge: each is valid only once, for some minutes, and with the leader that issued it.
-        challenge, _ = await self._joining.challenge(where)
-        try:
-            opened = await ShamirSeal(secret).unwrap(challenge)
-        except (WrongSealKey, InvalidRequest) as error:
-            raise WrongShares(f"unable to retrieve stored keys: {error}") from None
-        await self._joining.answer(where, opened, self._non_voter)
 
 
 class Joining:
@@ -93,9 +69,9 @@ class Joining:
     async def join(self, *targets: JoinTarget, non_voter: bool) -> None:
         """Join a cluster, or prepare to join when key shares are given. Raises CaveauError that says why it failed."""
         if not self.member:
-            await self.attempt(targets, partial(self._join, targets, non_voter))
+            await self._attempt(targets, partial(self._join, targets, non_voter))
 
-    async def attempt(
+    async def _attempt(
         self, targets: Sequence[JoinTarget], what: Callable[[Leader, JoinTarget], Awaitable[None]]
     ) -> None:
         """Call ``what`` for each node until it succeeds. Raises WrongShares at once, or the CaveauError that says most:
@@ -121,7 +97,7 @@ class Joining:
     async def close(self) -> None:
         await tasks.end(*self._tasks)
 
-    async def answer(self, where: Leader, secret: bytes, non_voter: bool, token: str = "") -> None:
+    async def _answer(self, where: Leader, secret: bytes, non_voter: bool, token: str = "") -> None:
         """Prove that this node knows ``secret``, and use the certificate that the cluster then issues."""
         cluster = self._cluster
         key = new_key()
@@ -146,11 +122,11 @@ class Joining:
         self.admitted = True
         _log.info("node %s is a member of the cluster at %s; its state is on its way", cluster.node, where.url)
 
-    def then(self, peer_unseal: PeerUnseal) -> None:
-        """Call ``peer_unseal``, which unseals the server, when the cluster's data has arrived."""
-        self._tasks.begin(self._open(peer_unseal))
+    def then(self, opening: _Opening) -> None:
+        """Call ``opening``, which unseals the server, when the cluster's data has arrived."""
+        self._tasks.begin(self._open(opening))
 
-    async def _open(self, peer_unseal: PeerUnseal) -> None:
+    async def _open(self, opening: _Opening) -> None:
         moved = self._cluster.moved
         moved.clear()
         while await self._cluster.store.get(KEYRING) is None:
@@ -160,14 +136,14 @@ class Joining:
 
         async def unseal() -> None:
             try:
-                await peer_unseal(self._seal)
+                await opening(self._seal)
             except InvalidRequest as error:
                 _log.error("the server has joined a cluster and stays sealed: %s", error)
 
         # Some data may not have arrived yet, or the seal cannot be reached
         await tasks.until_done(unseal, "the server has joined a cluster, but could not be unsealed yet", _AGAIN)
 
-    async def challenge(self, where: Leader) -> tuple[bytes, Mapping[str, Any]]:
+    async def _challenge(self, where: Leader) -> tuple[bytes, Mapping[str, Any]]:
         told = await where.call("bootstrap/challenge", {"server_id": self._cluster.node})
         return decode(str(told.get("challenge")), "the challenge is not base64"), told.get("seal_config") or {}
 
@@ -175,10 +151,10 @@ class Joining:
         seal = self._seal
         if target.join_token:
             name, secret = proof.read_token(target.join_token)
-            await self.answer(where, secret, non_voter, name)
+            await self._answer(where, secret, non_voter, name)
             self.then(lambda seal: seal.auto_unseal())
             return
-        challenge, config = await self.challenge(where)
+        challenge, config = await self._challenge(where)
         if (config.get("type") == ShamirSeal.type) != seal.by_shares:
             raise InvalidRequest(f"the cluster's seal is {config.get('type')}, and this node's {seal.mechanism.type}")
         if seal.by_shares:
@@ -188,10 +164,27 @@ class Joining:
                     "and take over its data as docs/moving.md shows"
                 )
             shares = ShareConfig(int(config["secret_shares"]), int(config["secret_threshold"]))
-            seal.invitation = Invitation(self, targets, shares, non_voter)
+            seal.invitation = Invitation(shares, partial(self._accept, targets, non_voter))
             return
-        await self.answer(where, await seal.mechanism.unwrap(challenge), non_voter)
+        await self._answer(where, await seal.mechanism.unwrap(challenge), non_voter)
         self.then(lambda seal: seal.auto_unseal())
+
+    async def _accept(self, targets: Sequence[JoinTarget], non_voter: bool, secret: bytes) -> None:
+        """Join the cluster with ``secret``, the key from the shares. The server is unsealed when the cluster's data has
+        arrived. Raises WrongShares, or CaveauError that says why joining failed; the shares can be given again."""
+
+        async def show(where: Leader, target: JoinTarget) -> None:
+            # Get a new challenge: each is valid only once, for some minutes, and with the leader that issued it.
+            challenge, _ = await self._challenge(where)
+            try:
+                opened = await ShamirSeal(secret).unwrap(challenge)
+            except (WrongSealKey, InvalidRequest) as error:
+                raise WrongShares(f"unable to retrieve stored keys: {error}") from None
+            await self._answer(where, opened, non_voter)
+
+        if not self.admitted:
+            await self._attempt(targets, show)
+            self.then(lambda seal: seal.open_with(secret))
 
     async def _keep_trying(self, targets: tuple[JoinTarget, ...], non_voter: bool) -> None:
         async def join() -> None:

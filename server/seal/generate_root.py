@@ -82,10 +82,8 @@ class GenerateRoot:
             if attempt.collector.progress < required:
                 return await self.status()
             reading = "unable to retrieve stored keys" if self._core.by_shares else "recovery key verification failed"
-            await self._core.authorize(
-                attempt.collector, f"{_ABORTED}: failed to compute combined key",
-                f"{_ABORTED}: unable to authenticate: {reading}",
-            )  # fmt: skip
+            secret = attempt.collector.combine(f"{_ABORTED}: failed to compute combined key")
+            await self._core.authorize(secret, f"{_ABORTED}: unable to authenticate: {reading}")
             encoded = await self._token(attempt)
             if self._attempt is attempt:  # a new attempt may have started meanwhile
                 self._attempt = None

@@ -150,9 +150,7 @@ class Rekey:
         """
         share = decode_share(key)
         async with self._core.unsealed():
-            self.check_supported()
-            if (operation := self._operation) is None:
-                raise InvalidRequest(f"no {self._kind} rekey in progress")
+            operation = self._begun(f"no {self._kind} rekey in progress")
             check_nonce(nonce, operation.nonce, "this rekey operation")
             if operation.secret:
                 raise InvalidRequest(
@@ -163,7 +161,7 @@ class Rekey:
             if operation.collector.progress < (await self._core.required_config()).threshold:
                 return await self.status()
             reading = "failed to read root key" if self._core.by_shares else "recovery key verification failed"
-            await self._core.authorize(operation.collector, "failed to compute root key", reading)
+            await self._core.authorize(operation.collector.combine("failed to compute root key"), reading)
             return await self._deal(operation)
 
     async def verify_status(self) -> dict[str, Any]:
@@ -182,13 +180,12 @@ class Rekey:
             if operation.collector.progress < operation.config.threshold:
                 return _verify_status(operation)
             try:
-                given = operation.collector.combine()
-            except InvalidRequest as error:
+                given = operation.collector.combine("failed to compute key for verification")
+                if not hmac.compare_digest(given, operation.secret):
+                    raise InvalidRequest("rekey verification failed; incorrect key shares supplied")
+            except InvalidRequest:
                 self._restart_verification(operation)
-                raise InvalidRequest(f"failed to compute key for verification: {error}") from None
-            if not hmac.compare_digest(given, operation.secret):
-                self._restart_verification(operation)
-                raise InvalidRequest("rekey verification failed; incorrect key shares supplied")
+                raise
             await self._put_in_force(operation, {})
             return {"nonce": operation.verify_nonce, "complete": True}
 

@@ -106,10 +106,13 @@ class Collector:
     def clear(self) -> None:
         self._shares = []
 
-    def combine(self) -> bytes:
-        """Combine the shares, and discard them. Raises InvalidRequest."""
+    def combine(self, problem: str) -> bytes:
+        """Combine the shares, and discard them. Raises InvalidRequest, whose message begins with ``problem``."""
         shares, self._shares = self._shares, []
-        return shares[0] if len(shares) == 1 else shamir.combine(shares)
+        try:
+            return shares[0] if len(shares) == 1 else shamir.combine(shares)
+        except InvalidRequest as error:
+            raise error.during(problem) from None
 
 
 def check_nonce(given: str, expected: str, operation: str) -> None:

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any, Protocol
+from typing import Any
 from uuid import uuid4
 
 from ... import __version__
@@ -45,14 +45,13 @@ class Hooks:
     """Prepares the store for its first entry."""
 
 
-class Invited(Protocol):
-    """An invitation to join a cluster. This requires shares of the cluster's key."""
+@dataclass(frozen=True, slots=True)
+class Invitation:
+    """A cluster that this node can join as soon as people give the shares of the cluster's unseal key."""
 
     config: ShareConfig
-
-    async def accept(self, secret: bytes) -> None:
-        """Join the cluster with ``secret``, the combined shares. Raises WrongShares. The server is unsealed when it has
-        received the cluster's state."""
+    accept: Callable[[bytes], Awaitable[None]]
+    """Joins it with the combined shares. Raises WrongShares. The server is unsealed when it has the cluster's state."""
 
 
 class SealCore:
@@ -89,7 +88,7 @@ class SealCore:
         self._nonce = ""
         self._at_seal: list[Callable[[], None]] = []
         self._reopening: asyncio.Task[None] | None = None
-        self.invitation: Invited | None = None  # only while the store is empty
+        self.invitation: Invitation | None = None  # only while the store is empty
 
     @property
     def sealed(self) -> bool:
@@ -209,17 +208,13 @@ class SealCore:
         assert config is not None, "an open server is initialized"
         return config
 
-    async def authorize(self, collector: Collector, combining: str, reading: str) -> None:
-        """Check the shares of people who authorize an operation. Raises InvalidRequest, whose message begins with what
-        has failed: ``combining`` the shares, or ``reading`` the key that they have in common."""
-        try:
-            secret = collector.combine()
-        except InvalidRequest as error:
-            raise InvalidRequest(f"{combining}: {error}") from None
+    async def authorize(self, secret: bytes, problem: str) -> None:
+        """Check the combined shares of people who authorize an operation. Raises WrongShares, whose message begins with
+        ``problem``."""
         try:
             await self.root_key.by_authority_of(secret)
         except WrongShares as error:
-            raise WrongShares(f"{reading}: {error}") from None
+            raise WrongShares(f"{problem}: {error}") from None
 
     async def close_barrier(self) -> None:
         """Seal the server. Call this with ``lock`` held."""
@@ -277,9 +272,7 @@ class SealCore:
         if self._collector.progress < config.threshold:
             return
         try:
-            secret = self._collector.combine()
-        except InvalidRequest as error:
-            raise InvalidRequest(f"invalid key: failed to compute combined key: {error}") from None
+            secret = self._collector.combine("invalid key: failed to compute combined key")
         finally:
             self._forget()
         if self.invitation is not None:
