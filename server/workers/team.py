@@ -8,7 +8,7 @@ import socket
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Any
+from typing import Any, Literal
 
 import orjson
 
@@ -101,7 +101,7 @@ class Workers(Events):
         """The server is being sealed: the workers finish their current requests, and end."""
         self._retire()
         for worker in self._retired:
-            worker.end()
+            worker.stop("end")
         self._retired.clear()
 
     def _retire(self) -> None:
@@ -112,7 +112,7 @@ class Workers(Events):
             self._namespaces = None
         self._retired = [worker for worker in self._retired if not worker.gone.done()]
         for worker in self._team.values():
-            worker.retire()
+            worker.stop("retire")
         self._retired += self._team.values()
         self._team.clear()
 
@@ -192,11 +192,10 @@ class Workers(Events):
             case ["back", listener]:
                 self._listeners[listener].take(socket.socket(fileno=file))
             case ["way", listener]:
-                connection = socket.socket(fileno=file)
-                self._tasks.begin(_connect(self._ways[listener], connection))
+                self._accept(self._ways[listener], file)
             case ["audit", path, salt]:
                 record = partial(self._core.audit.relayed, path, salt)
-                self._tasks.begin(_connect(partial(Recorder, record), socket.socket(fileno=file)))
+                self._accept(partial(Recorder, record), file)
             case ["log", level, name, text, values]:
                 logging.getLogger(name).log(level, "%s", text, extra={"values": values})
             case ["timings", timings]:
@@ -208,6 +207,9 @@ class Workers(Events):
                     self._core.metrics.count(name, amount, **dict(labels))
             case ["answered", counted] if self._core.anomalies is not None:
                 self._core.anomalies.add((Access(*access), count) for access, count in counted)
+
+    def _accept(self, protocol: Callable[[], asyncio.BaseProtocol], file: int) -> None:
+        self._tasks.begin(asyncio.get_running_loop().connect_accepted_socket(protocol, socket.socket(fileno=file)))
 
     def lost(self, worker: _Worker) -> None:
         if self._team.get(worker.number) is worker:
@@ -236,32 +238,23 @@ class _Worker:
 
     def give(self, listener: int, connection: socket.socket) -> bool:
         """Give it a client's connection. Returns False if it cannot be reached."""
-        try:
-            socket.send_fds(self._control, [orjson.dumps(["connection", listener])], [connection.fileno()])
-        except OSError:
-            return False
-        self._given += 1
-        return True
+        given = self.tell("connection", listener, files=[connection.fileno()])
+        self._given += given
+        return given
 
-    def tell(self, *message: Any) -> bool:
-        """Send a message. Returns False if it cannot be reached."""
+    def tell(self, *message: Any, files: Sequence[int] = ()) -> bool:
+        """Send a message with these file descriptors. Returns False if it cannot be reached."""
         try:
-            self._control.send(orjson.dumps(message))
+            socket.send_fds(self._control, [orjson.dumps(message)], files)
         except OSError:
             return False
         return True
 
-    def retire(self) -> None:
-        """Tell it to close each connection after its next answer, and then end."""
+    def stop(self, how: Literal["retire", "end"]) -> None:
+        """Tell it to end: after the next answer on each connection (``retire``), or after its current requests."""
         self._ending = True
-        if not self.tell("retire"):
+        if not self.gone.done() and not self.tell(how):
             self._close()  # which ends it immediately
-
-    def end(self) -> None:
-        """Tell it to finish its current requests and end."""
-        self._ending = True
-        if not self.gone.done() and not self.tell("end"):
-            self._close()
 
     def _hear(self) -> None:
         for message, file in messages(self._control):
@@ -283,7 +276,3 @@ class _Worker:
             self.gone.set_result(None)
         if not self._ending:
             self._team.lost(self)
-
-
-async def _connect(protocol: Callable[[], asyncio.BaseProtocol], connection: socket.socket) -> None:
-    await asyncio.get_running_loop().connect_accepted_socket(protocol, connection)
