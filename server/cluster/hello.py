@@ -22,7 +22,7 @@ class Description:
 
 
 class Answering(asyncio.Protocol):
-    """The node that is asked. ``answer`` gets the connection, and closes it."""
+    """The node that is asked. ``answer`` gets the connection, and closes it or gives it another protocol."""
 
     def __init__(self, answer: Callable[[asyncio.Transport], None]) -> None:
         self._answer = answer

@@ -8,10 +8,10 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable
-from typing import cast
 
 from ...framework import tasks
 from ..http.listening_sockets import listening_socket
+from .hello import Answering
 
 _log = logging.getLogger(__name__)
 
@@ -95,22 +95,15 @@ class Port:
     async def _handshake(self, connection: socket.socket) -> None:
         with contextlib.suppress(OSError, TimeoutError):  # an ssl.SSLError is an OSError
             await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: _Newcomer(self.protocols), connection, ssl=self._context, ssl_handshake_timeout=_HANDSHAKE
+                lambda: Answering(self._hand_on), connection, ssl=self._context, ssl_handshake_timeout=_HANDSHAKE
             )
 
-
-class _Newcomer(asyncio.Protocol):
-    """A new connection, until its protocol is known."""
-
-    def __init__(self, protocols: dict[str, Factory]) -> None:
-        self._protocols = protocols
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        made = cast(asyncio.Transport, transport)
-        factory = self._protocols.get(made.get_extra_info("ssl_object").selected_alpn_protocol())
+    def _hand_on(self, transport: asyncio.Transport) -> None:
+        """Give a new connection to the protocol that it has selected."""
+        factory = self.protocols.get(transport.get_extra_info("ssl_object").selected_alpn_protocol())
         if factory is None:
-            made.abort()
+            transport.abort()
             return
         protocol = factory()
-        made.set_protocol(protocol)
-        protocol.connection_made(made)
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
