@@ -20,7 +20,7 @@ from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
-from ...storage.raft.interface import NotLeader, Server
+from ...storage.raft.interface import Server
 from ...storage.seals.shamir import ShamirSeal
 from ..config import split_address
 from ..seal.root_key import SHAMIR_KEY
@@ -56,7 +56,7 @@ class Admission:
 
     async def challenge(self, node: str) -> dict[str, Any]:
         """Create a challenge for a node. The result includes what the node needs to ask people for key shares."""
-        self._lead()
+        self._cluster.check_leading()
         if not NODE.fullmatch(node):
             raise InvalidRequest("server_id must be provided: up to 64 letters, digits, dots, dashes and underscores")
         now = self._cluster.clock.time()
@@ -84,7 +84,7 @@ class Admission:
 
     async def make_token(self, seconds: float) -> str:
         """Create a token with which one node can join within ``seconds``."""
-        self._lead()
+        self._cluster.check_leading()
         name, secret = os.urandom(proof.TOKEN_ID), os.urandom(proof.SECRET)
         ends = self._cluster.clock.time() + seconds
         stored = orjson.dumps({"secret": proof.encode(secret), "ends": ends})
@@ -93,7 +93,7 @@ class Admission:
 
     async def admit(self, answer: Answer) -> dict[str, Any]:
         """Make a node a member, and issue its certificate. Raises InvalidRequest."""
-        self._lead()
+        self._cluster.check_leading()
         cluster = self._cluster
         secret, changes = await self._secret(answer)
         proof.check(answer.answer, secret, "node", *answer.claims)
@@ -147,10 +147,6 @@ class Admission:
         key = await self._cluster.read(SHAMIR_KEY)
         assert key is not None
         return ShamirSeal(key)
-
-    def _lead(self) -> None:
-        if not self._cluster.engine.leading:
-            raise NotLeader(self._cluster.engine.leader)
 
 
 def _public_key(text: str) -> ec.EllipticCurvePublicKey:

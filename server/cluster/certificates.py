@@ -182,11 +182,8 @@ class TlsContexts:
 def admission_of(certificate: Mapping[str, Any]) -> str:
     """Return the id of the admission for which this certificate was issued: the serial number in its subject, in the
     form of ``SSLSocket.getpeercert``. Empty if it has none."""
-    for part in certificate.get("subject", ()):
-        for kind, value in part:
-            if kind == "serialNumber":
-                return str(value)
-    return ""
+    subject = dict(pair for part in certificate.get("subject", ()) for pair in part)
+    return str(subject.get("serialNumber", ""))
 
 
 def _pem(*certificates: x509.Certificate | None) -> bytes:

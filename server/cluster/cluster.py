@@ -179,6 +179,10 @@ class Cluster(Listener):
             finally:
                 connection.abort()
 
+    def check_leading(self) -> None:
+        if not self.engine.leading:
+            raise NotLeader(self.engine.leader)
+
     async def remove(self, node: str) -> None:
         """Remove a node from the cluster, if it is a member. Only on the leader, which cannot remove itself. Raises
         MembershipRefused."""
@@ -268,12 +272,9 @@ class Cluster(Listener):
 
     def bind(self) -> None:
         """Bind the configured cluster addresses. Raises ConfigError."""
-        if self.config.disable_clustering:
-            self.address = self._advertised(8201)
-            return
         number = 0
         for listener in self.config.listeners:
-            if listener.type != "tcp":
+            if listener.type != "tcp" or self.config.disable_clustering:
                 continue
             address = cluster_address(listener)
             try:

@@ -327,15 +327,12 @@ class Leadership(Role):
         return namespaces is not None and namespaces.active and not status.removed and voters == [status.node]
 
     async def _lead(self, incoming: Incoming) -> Response:
-        if incoming.op in READS:
-            if not (self.alone or self._engine.current or await self._consistency.current()):
-                raise NeedsLeader  # this node is no longer the leader
-            response = await self._core.handle(incoming)
-            if not incoming.outcome.wrote:
-                return response
-        else:
-            response = await self._core.handle(incoming)
-        response.headers = {**response.headers, **self.index.header}
+        reads = incoming.op in READS
+        if reads and not (self.alone or self._engine.current or await self._consistency.current()):
+            raise NeedsLeader  # this node is no longer the leader
+        response = await self._core.handle(incoming)
+        if not reads or incoming.outcome.wrote:
+            response.headers = {**response.headers, **self.index.header}
         return response
 
     @property

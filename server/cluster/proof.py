@@ -7,7 +7,6 @@ The secret is a challenge that only the seal's key can decrypt, or a join token.
 from __future__ import annotations
 
 import base64
-import binascii
 import hmac
 from typing import Annotated
 
@@ -63,7 +62,7 @@ def read_token(token: str) -> tuple[str, bytes]:
     """Return the token's name, as the cluster stores it, and its secret. Raises InvalidRequest."""
     try:
         raw = base64.urlsafe_b64decode(token.removeprefix("cj.") + "==")
-    except (binascii.Error, ValueError):
+    except ValueError:
         raw = b""
     if not token.startswith("cj.") or len(raw) != TOKEN_ID + SECRET:
         raise InvalidRequest("this is no join token: make one on the cluster, with: caveau operator raft join-token")

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed
-from ...storage.raft.interface import NotLeader
 from . import certificates
 from .certificates import Authority
 
@@ -81,8 +80,7 @@ class Rotation:
 
     async def rotate(self) -> None:
         """Replace the authority. Only on the leader. Raises InvalidRequest while the previous one is still trusted."""
-        if not self._cluster.engine.leading:
-            raise NotLeader(self._cluster.engine.leader)
+        self._cluster.check_leading()
         if self.authority.follows:
             raise InvalidRequest("the previous authority is still trusted: try again when it is not")
         await self._replace()
