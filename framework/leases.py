@@ -15,12 +15,11 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from .records import dataclass
-from .routes import Handler
+from .routes import Handler, marker
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,14 +63,7 @@ def recover(kind: str) -> Callable[[Handler], Handler]:
 
 
 def _mark(what: str, kind: str, external: bool) -> Callable[[Handler], Handler]:
-    def mark(handler: Handler) -> Handler:
-        is_async = inspect.iscoroutinefunction(handler)
-        if not is_async:
-            raise TypeError(f"{getattr(handler, '__qualname__', handler)}: a {what} method is an async function")
-        handler.__dict__.setdefault("_leases", []).append((what, kind, external))
-        return handler
-
-    return mark
+    return marker("_leases", [(what, kind, external)], f"a {what} method")
 
 
 def kinds(methods: Mapping[str, Any], owner: str) -> dict[str, LeaseKind]:

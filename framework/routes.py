@@ -17,7 +17,7 @@ from __future__ import annotations
 import functools
 import inspect
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, TypeVar
 
 from .params import Params
@@ -156,12 +156,18 @@ def route(op: str, *templates: str, **flags: Any) -> Callable[[Handler], Handler
     if op not in METHODS:
         raise TypeError(f"unknown operation {op!r}")
     declarations = [Declaration(op, each, **{"writes": op in _WRITES, **flags}) for each in reversed(templates)]
+    return marker("_routes", declarations, "a handler")
+
+
+def marker(attribute: str, marks: Sequence[object], what: str) -> Callable[[Handler], Handler]:
+    """A decorator that adds ``marks`` to a list on a method, where ``Engine`` finds them. ``what``: the kind of method,
+    for errors."""
 
     def mark(handler: Handler) -> Handler:
         is_async = inspect.iscoroutinefunction(handler)
         if not is_async:
-            raise TypeError(f"{getattr(handler, '__qualname__', handler)}: a handler is an async function")
-        handler.__dict__.setdefault("_routes", []).extend(declarations)
+            raise TypeError(f"{getattr(handler, '__qualname__', handler)}: {what} is an async function")
+        handler.__dict__.setdefault(attribute, []).extend(marks)
         return handler
 
     return mark
