@@ -63,9 +63,5 @@ def _to_the_second(seconds: int) -> str:
 
 
 def parse_rfc3339(text: str) -> float:
-    """Convert an RFC 3339 time to seconds since the epoch. Raises ValueError."""
-    head, dot, tail = text.partition(".")
-    if dot:  # Go prints nanoseconds, Python reads microseconds
-        digits = len(tail) - len(tail.lstrip("0123456789"))
-        text = f"{head}.{tail[:digits][:6]}{tail[digits:]}"
+    """Convert an RFC 3339 time to seconds since the epoch, with up to six decimals. Raises ValueError."""
     return datetime.fromisoformat(text).timestamp()

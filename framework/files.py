@@ -26,8 +26,7 @@ def write_private(path: Path, content: bytes, mode: int = 0o600, user: int = -1,
     OSError."""
     fresh = path.with_name(f"{path.name}.{get_native_id()}.new")  # no other thread has this id
     try:
-        with contextlib.suppress(FileNotFoundError):
-            fresh.unlink()  # left by a killed process: in a container, ids are often the same again
+        fresh.unlink(missing_ok=True)  # left by a killed process: in a container, ids are often the same again
         handle = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(handle, "wb") as file:
             file.write(content)

@@ -13,6 +13,7 @@ from functools import cached_property
 from http.client import HTTPException, HTTPResponse
 from io import BytesIO
 from ssl import SSLContext
+from types import SimpleNamespace
 from typing import Any
 from urllib.error import URLError
 from urllib.parse import urlsplit
@@ -100,16 +101,7 @@ async def send(
             raw = whole.partial
     finally:
         writer.close()
-    answer = HTTPResponse(_Arrived(raw))  # type: ignore[arg-type]  # it only calls ``makefile``
+    arrived: Any = SimpleNamespace(makefile=lambda mode: BytesIO(raw))  # all that HTTPResponse needs of a socket
+    answer = HTTPResponse(arrived)
     answer.begin()
     return answer
-
-
-class _Arrived:
-    """Data that was already received, with the interface of a socket."""
-
-    def __init__(self, raw: bytes) -> None:
-        self._raw = raw
-
-    def makefile(self, mode: str) -> BytesIO:
-        return BytesIO(self._raw)
