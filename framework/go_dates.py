@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from datetime import UTC, datetime
 
-_PARTS: dict[str, Callable[[datetime], str]] = {
-    "January": lambda at: f"{at:%B}", "Jan": lambda at: f"{at:%b}",
-    "Monday": lambda at: f"{at:%A}", "Mon": lambda at: f"{at:%a}", "MST": lambda at: "UTC",
-    "2006": lambda at: f"{at.year:04}", "_2006": lambda at: f"_{at.year:04}",
-    "01": lambda at: f"{at.month:02}", "02": lambda at: f"{at.day:02}",
-    "03": lambda at: f"{at:%I}", "04": lambda at: f"{at.minute:02}", "05": lambda at: f"{at.second:02}",
-    "06": lambda at: f"{at.year % 100:02}", "002": lambda at: f"{at:%j}", "15": lambda at: f"{at.hour:02}",
-    "PM": lambda at: f"{at:%p}", "pm": lambda at: f"{at:%p}".lower(),
-    "Z07:00": lambda at: "Z", "Z0700": lambda at: "Z", "-07:00": lambda at: "+00:00", "-0700": lambda at: "+0000",
-    "-07": lambda at: "+00", "_2": lambda at: f"{at.day:2}", "1": lambda at: str(at.month), "2": lambda at: str(at.day),
-    "3": lambda at: str(at.hour % 12 or 12), "4": lambda at: str(at.minute), "5": lambda at: str(at.second),
+_PARTS = {
+    "January": "{at:%B}", "Jan": "{at:%b}", "1": "{at.month}", "01": "{at.month:02}",
+    "Monday": "{at:%A}", "Mon": "{at:%a}", "2": "{at.day}", "_2": "{at.day:2}", "02": "{at.day:02}", "002": "{at:%j}",
+    "2006": "{at.year:04}", "_2006": "_{at.year:04}", "06": "{at:%y}",
+    "15": "{at.hour:02}", "3": "{hour}", "03": "{hour:02}", "PM": "{at:%p}", "pm": "{half}",
+    "4": "{at.minute}", "04": "{at.minute:02}", "5": "{at.second}", "05": "{at.second:02}",
+    "MST": "UTC", "Z07:00": "Z", "Z0700": "Z", "-07:00": "+00:00", "-0700": "+0000", "-07": "+00",
 }  # fmt: skip
 _PART = re.compile("|".join([r"[.,]0+(?!\d)", r"[.,]9+(?!\d)", *sorted(_PARTS, key=len, reverse=True)]))
 
@@ -28,7 +23,7 @@ def formatted(layout: str, seconds: float) -> str:
     def part(found: re.Match[str]) -> str:
         name = found.group()
         if name in _PARTS:
-            return _PARTS[name](at)
+            return _PARTS[name].format(at=at, hour=at.hour % 12 or 12, half=f"{at:%p}".lower())
         digits = f"{at.microsecond:06}000"[: len(name) - 1]
         if name[1] == "9":
             digits = digits.rstrip("0")

@@ -36,12 +36,8 @@ def paths(
             captured = re.findall(r"\{(\w+)\}", path)
             full = "/" + (prefix + path).rstrip("/") + ("/" if route.op in _FOLDERS else "")
             item = items.setdefault(full, _path_item(route, re.findall(r"\{(\w+)\}", prefix), captured))
-            if not route.auth:
-                item["x-vault-unauthenticated"] = True
-            if route.sudo:
-                item["x-vault-sudo"] = True
-            if route.exists:
-                item["x-vault-createSupported"] = True
+            flags = {"unauthenticated": not route.auth, "sudo": route.sudo, "createSupported": route.exists}
+            item |= {f"x-vault-{name}": True for name, applies in flags.items() if applies}
             operation = _add_operation(item, route, captured, tag)
             if "operationId" not in operation:
                 below, here = full[1 + len(prefix) :], written.get(shape_of(path), _NOTHING)
