@@ -57,10 +57,10 @@ class ApiServer:
         self._trusted = self._pod_token = ""  # the CA certificates in use, and the token of this server's pod
         self._read = 0.0  # when the files of the pod were read
         self._turn = asyncio.Semaphore(_AT_ONCE)  # the time limit of a request does not include waiting for its turn
-        self._retired: list[HttpClient] = []  # with older CA certificates; some requests may still use them
+        self._clients: list[HttpClient] = []  # also those with older CA certificates: requests may still use them
 
     async def close(self) -> None:
-        for client in (*self._retired, *filter(None, (self._client,))):
+        for client in self._clients:
             await client.close()
 
     @property
@@ -106,9 +106,8 @@ class ApiServer:
                 raise ApiError(f"{FOLDER}/ca.crt cannot be read")
         self._pod_token, self._read = token, self._clock.time()
         if self._client is None or trusted != self._trusted:
-            if self._client is not None:
-                self._retired.append(self._client)
             self._client, self._trusted = HttpClient(trusted), trusted
+            self._clients.append(self._client)
         return self._client
 
 

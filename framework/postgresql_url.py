@@ -18,13 +18,13 @@ import socket
 import ssl
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 import asyncpg
 
 from .errors import InvalidRequest
+from .messages import NOTHING
 from .server_files import ServerFiles
 from .trust import without_certificate
 
@@ -75,11 +75,10 @@ _AUTHORITIES = (
 directory, and asyncpg needs a file."""
 NO_HOST = "local socket"
 """The ``host`` of a connection string without one: the environment of the server then decides."""
-_NO_VALUES: Mapping[str, str] = MappingProxyType({})
 
 
 class Url:
-    def __init__(self, text: str, values: Mapping[str, str] = _NO_VALUES, files: ServerFiles | None = None) -> None:
+    def __init__(self, text: str, values: Mapping[str, str] = NOTHING, files: ServerFiles | None = None) -> None:
         """``values``: what replaces placeholders, such as ``{{password}}``. ``files``: those that the URL may name, if
         it does not come from the server's own configuration. Raises InvalidRequest, whose message never contains the
         password."""

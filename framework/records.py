@@ -43,24 +43,20 @@ else:
 
 @cache
 def _getter(cls: Any) -> Callable[[Any], Any]:
+    """The function that returns the values that are compared."""
     names = [field.name for field in dataclasses.fields(cls) if field.compare]
     return attrgetter(*names) if names else lambda _: ()
 
 
-def _values(self: object) -> Any:
-    """The values that are compared."""
-    cls: Any = type(self)
-    return _getter(cls)(self)
-
-
-def _equal(self: object, other: object) -> Any:
+def _equal(self: Any, other: object) -> Any:
     if self is other:
         return True
-    return _values(self) == _values(other) if type(self) is type(other) else NotImplemented
+    values = _getter(self.__class__)
+    return values(self) == values(other) if type(self) is type(other) else NotImplemented
 
 
-def _hash(self: object) -> int:
-    return hash(_values(self))
+def _hash(self: Any) -> int:
+    return hash(_getter(self.__class__)(self))
 
 
 def _repr(self: Any) -> str:

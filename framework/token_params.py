@@ -15,7 +15,6 @@ accept ``token_policies`` and, from older clients, ``policies``:
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Self
@@ -152,7 +151,7 @@ class TokenSettings:
         given = {name.lower().strip() for name in (*self.token_policies, *more)} - {"default"}
         if not whatever_policies and given != set(auth.policies) - {"default"}:
             raise InvalidRequest("policies have changed, not renewing")
-        return dataclasses.replace(
+        return replace(
             auth, ttl=self.token_ttl, max_ttl=self.token_max_ttl, period=self.token_period,
             explicit_max_ttl=self.token_explicit_max_ttl,
         )  # fmt: skip

@@ -172,16 +172,9 @@ def parse_bool(raw: Any) -> bool:
     raise ValueError(f"cannot parse {shown} as bool")
 
 
-def _items(raw: Any) -> list[str]:
-    if isinstance(raw, str):
-        return raw.split(",") if raw.strip() else []
-    if isinstance(raw, list):
-        return [_string(item) for item in raw]
-    return [_string(raw)]
-
-
 def _comma_strings(raw: Any) -> list[str]:
-    return [text for item in _items(raw) if (text := item.strip())]
+    items = raw.split(",") if isinstance(raw, str) else _strings(raw)
+    return [text for item in items if (text := item.strip())]
 
 
 def _limits(raw: Any) -> list[str]:
