@@ -111,13 +111,12 @@ async def remove(view: View, kind: Kind, name: str, version: str) -> None:
 async def pin(view: View, kind: Kind, name: str, version: str | None) -> None:
     """Let all mounts of a plugin use this version from their next start; None: each its own. Raises InvalidRequest."""
     listed = await find(view, kind, name)
-    if listed is None or (version is not None and version not in listed.versions):
-        if version is None:
-            return
+    if version is not None and (listed is None or version not in listed.versions):
         raise InvalidRequest(
             f'plugin not found in the catalog; {kind} plugin "{name[:128]}" version {version} does not exist'
         )
-    _store(view, replace(listed, pinned=version))
+    if listed is not None:
+        _store(view, replace(listed, pinned=version))
 
 
 def _key(kind: Kind, name: str) -> str:

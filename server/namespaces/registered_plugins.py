@@ -111,11 +111,8 @@ class OutOfService(HostedEngine):
         new.leave("", self._problem)
 
     @renew("secret")
-    async def renew_secret(self, req: Request, lease: Lease, increment: int) -> Lease:
-        raise self._error()
-
     @revoke("secret")
-    async def revoke_secret(self, req: Request, lease: Lease) -> None:
+    async def refuse(self, req: Request, lease: Lease, increment: int = 0) -> None:
         raise self._error()
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:

@@ -78,13 +78,9 @@ class Waiting(StoredRecord):
     @classmethod
     def load(cls, raw: bytes) -> Self:
         values: dict[str, Any] = jsontext.loads(raw)
-        values["factors"] = tuple(_of(Factor, each) for each in values["factors"])
-        values["approvals"] = tuple(_of(Approval, each) for each in values["approvals"])
+        values["factors"] = tuple(from_stored(Factor, tuples(each)) for each in values["factors"])
+        values["approvals"] = tuple(from_stored(Approval, tuples(each)) for each in values["approvals"])
         return from_stored(cls, values)
-
-
-def _of(kind: Any, values: dict[str, Any]) -> Any:
-    return from_stored(kind, tuples(values))
 
 
 async def hold(tenant: Tenant, view: View, incoming: Incoming, held: NeedsApproval) -> Response:
