@@ -94,7 +94,7 @@ class Wal:
         self._removing = False
         self._preparing = False
         self._prepared = 0  # the segment for which a successor was already prepared
-        self._broken = ""
+        self._broken: OSError | None = None
         self.last = Flush()
 
     @property
@@ -122,8 +122,7 @@ class Wal:
 
     def flush(self) -> None:
         """Write all appended records to disk. Raises StoreError. After an error, every further call fails too."""
-        if self._broken:
-            raise StoreError(self._broken)
+        self._check()
         if not self._waiting and self._durable == self._offset:
             return  # an earlier flush has included everything
         began = synced = self._clock()
@@ -133,9 +132,14 @@ class Wal:
             self._sync()
         except OSError as error:
             # Linux reports a failed sync only once. The next one could succeed although data was lost.
-            self._broken = f"the log of the cluster cannot be written: {error.strerror or error}"
-            raise StoreError(self._broken) from error
+            self._broken = error
+            self._check()
         self.last = Flush(synced - began, self._clock() - synced)
+
+    def _check(self) -> None:
+        """Raise StoreError if a flush has failed. Its cause tells whether the disk is only full."""
+        if (error := self._broken) is not None:
+            raise StoreError(f"the log of the cluster cannot be written: {error.strerror or error}") from error
 
     def compact(self, keep: int) -> None:
         """Remove the segments that only contain entries before the index ``keep``, in the background."""
@@ -183,7 +187,7 @@ class Wal:
         if self._file is None:
             return
         try:
-            if not self._broken:
+            if self._broken is None:
                 self._add(Record(Kind.END, 0, 0, b""))
                 self.flush()
         finally:

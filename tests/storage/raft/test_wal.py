@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.lab.simulation.disk import SimulatedDisk
-from caveau.storage.raft.disk import Directory
+from caveau.storage.raft.disk import Directory, may_pass
 from caveau.storage.raft.wal import Entry, Wal
 
 SEGMENT = 2048
@@ -258,8 +258,9 @@ def test_a_disk_that_refuses_is_named_and_nothing_is_promised_any_more(code: int
         wal.flush()
     disk.fail_after = None
     wal.append(entry(12))
-    with pytest.raises(StoreError, match="cannot be written"):
+    with pytest.raises(StoreError, match="cannot be written") as later:
         wal.flush()
+    assert may_pass(later.value) is (code != errno.EIO)  # a leader can see this error before the first one
     wal.close()
     assert [e.idx for e in Wal(disk, SEGMENT).open().entries][:10] == list(range(1, 11))
 
