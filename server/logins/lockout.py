@@ -151,6 +151,11 @@ class Lockout:
             if (mount := mounts.get(key[0])) is not None and self._locks(failures, self._rules(mount))
         ]
 
+    def namespaces_of(self, accessor: str, name: str) -> set[str]:
+        """The paths of the namespaces in which failures of a name are counted."""
+        key = accessor, _short(name)
+        return {table[key].tenant.namespace.path for table in (self._known, self._unknown) if key in table}
+
     async def unlock(self, tenant: Tenant, accessor: str, name: str) -> None:
         """Reset the failures of a name, for a mount in this namespace or below it."""
         key = accessor, _short(name)

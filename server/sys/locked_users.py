@@ -6,8 +6,9 @@ import contextlib
 from typing import Annotated, Any
 
 from ...framework import Field, Params, read, update
-from ...framework.errors import NotFound
+from ...framework.errors import NotFound, PermissionDenied
 from ..logins.lockout import stored
+from ..requests.further import may_below
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
@@ -48,4 +49,7 @@ class LockedUserRoutes(SystemRoutes):
     @update("locked-users/{mount_accessor:segment}/unlock/{alias_identifier:some}", writes=False, in_namespaces=True)
     async def unlock_user(self, req: CoreRequest, p: LockedUser) -> None:
         """Unlock a user."""
+        for namespace in self.core.lockout.namespaces_of(p.mount_accessor, p.alias_identifier):
+            if namespace.startswith(req.tenant.namespace.path) and not may_below(req, namespace):
+                raise PermissionDenied(hint=f"the user belongs to {namespace}, where your policies do not allow this")
         await self.core.lockout.unlock(req.tenant, p.mount_accessor, p.alias_identifier)

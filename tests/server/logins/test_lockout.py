@@ -236,6 +236,23 @@ async def test_lockouts_in_a_namespace(server):
     await server.call("update", "n1/auth/userpass/login/zoe", {"password": "right"}, token="")
 
 
+async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(server):
+    await server.call("update", "sys/namespaces/n1")
+    await server.call("update", "n1/sys/auth/userpass", {"type": "userpass"})
+    await server.call("update", "n1/auth/userpass/users/zoe", {"password": "right"})
+    for _ in range(5):
+        with pytest.raises(InvalidCredentials):
+            await server.call("update", "n1/auth/userpass/login/zoe", {"password": "wrong"}, token="")
+    of = (await server.call("read", "n1/sys/auth/userpass")).data["accessor"]
+    await server.policy("here", 'path "sys/locked-users/*" { capabilities = ["update"] }')
+    await server.policy("below", 'path "n1/sys/locked-users/*" { capabilities = ["update"] }')
+    with pytest.raises(PermissionDenied):
+        await server.call("update", f"sys/locked-users/{of}/unlock/zoe", token=await server.token(["here"]))
+    assert (await locked(server))["total"] == 1
+    await server.call("update", f"sys/locked-users/{of}/unlock/zoe", token=await server.token(["here", "below"]))
+    assert (await locked(server))["total"] == 0
+
+
 async def test_lockouts_end_with_their_namespace(server):
     for _ in range(2):
         await server.call("update", "sys/namespaces/n1")
