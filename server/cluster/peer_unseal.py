@@ -113,7 +113,7 @@ class PeerUnseal:
                 root_key = await self._ask(server)
                 await self._seal.open_with_root(root_key)  # WrongRootKey: the new keyring has not arrived yet
             except (OSError, CaveauError, ValueError) as error:
-                reasons.append(f"{server.id}: {error or type(error).__name__}")
+                reasons.append(f"{server.id}: {str(error) or type(error).__name__}")
             else:
                 _log.info("node %s has opened this one", server.id)
                 return
