@@ -76,7 +76,8 @@ class Namespaces:
         self.reaper = Reaper(self)
         self.deletions = Deletions(store, core.clock)
         self.plugins = RegisteredPlugins(core.config)
-        self._background = tasks.Group()  # work that goes on until the server is sealed
+        self._revoker: asyncio.Task[None] | None = None
+        self._deleter: asyncio.Task[None] | None = None
         self._deletions = tasks.Group()  # of namespaces
 
     async def open(self) -> None:
@@ -99,8 +100,8 @@ class Namespaces:
         if not self.active:
             return
         self.reaper.task = asyncio.create_task(self.reaper.run(), name="expiry")
-        self._background.begin(self.tokens.trees.work(self.store), "end token trees")
-        self._background.begin(self.deletions.work(), "delete data")
+        self._revoker = asyncio.create_task(self.tokens.trees.work(self.store), name="end token trees")
+        self._deleter = asyncio.create_task(self.deletions.work(), name="delete data")
         for namespace in [each for each in self._by_path.values() if each.tainted]:
             self._begin_deletion(namespace)
 
@@ -109,7 +110,7 @@ class Namespaces:
         self.events.end()
         for end in self.on_close:
             await end()
-        await tasks.end(self.reaper.task, *self._background, *self._deletions, *self._opening.values())
+        await tasks.end(self.reaper.task, self._revoker, self._deleter, *self._deletions, *self._opening.values())
         if self._begun:
             self.tokens.trees.close()
             for tenant in reversed(self.tenants()):
