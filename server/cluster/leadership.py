@@ -156,10 +156,9 @@ class Leadership(Role):
         self._change_soon()
 
     def _found(self, leader: str) -> None:
-        if leader != self._leader:
-            self._leader = leader
-            if self._forwarder is not None:
-                self._forwarder.reset()
+        before, self._leader = self._leader, leader
+        if leader != before and self._forwarder is not None:
+            self._forwarder.reset(waits=before is None or not self._engine.has_fallen_silent(before))
 
     def applied(self, index: int, keys: Collection[str] | None) -> None:
         self._following.changed(keys)

@@ -90,9 +90,9 @@ class RequestForwarder:
         self._connecting: set[asyncio.Timeout] = set()
         self._resets = 0
 
-    def reset(self) -> None:
-        """Another node is active. Close the connections to the previous one, which may have died: requests in progress
-        get a moment, because it finishes them if it has handed over."""
+    def reset(self, *, waits: bool) -> None:
+        """Another node is active: close the connections to the previous one. ``waits``: give it a moment to finish the
+        requests in progress, as it does when it has handed over."""
         self._resets += 1
         for attempt in self._connecting:
             if not attempt.expired():
@@ -100,7 +100,9 @@ class RequestForwarder:
         for connection in self._idle:
             connection.writer.transport.abort()
         self._idle.clear()
-        if self._busy:
+        if not waits:
+            self._abort(self._busy)
+        elif self._busy:
             asyncio.get_running_loop().call_later(_LAST_SECONDS, self._abort, self._busy.copy())
 
     def _abort(self, connections: set[_Connection]) -> None:
@@ -248,8 +250,7 @@ class RequestForwarder:
         """Let the accepted requests finish, and stop accepting and forwarding any."""
         if self._server is not None:
             await self._server.drain(_DRAIN_SECONDS)
-        self.reset()
-        self._abort(self._busy)
+        self.reset(waits=False)
 
 
 def _take_back(connection: _Connection) -> None:

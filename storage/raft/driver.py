@@ -267,6 +267,10 @@ class Driver:
         """The last known leader. May be this node itself, and may be out of date."""
         return self._raft.leader
 
+    def has_fallen_silent(self, leader: str) -> bool:
+        """Whether an earlier leader has sent nothing for long. If not, it has probably handed over."""
+        return self._clock() - self._raft.election.heard.get(leader, 0.0) > self._timeouts.give_up
+
     @property
     def leading(self) -> bool:
         """Whether this node leads and has applied everything that was committed before, so that it can write."""

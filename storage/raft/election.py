@@ -53,6 +53,8 @@ class Election:
         """When to start an election."""
         self.promised = clock() + timeouts.lease
         """Until then, this node votes for no other than its leader. It may have promised this before a restart."""
+        self.heard: dict[str, float] = {}
+        """When each of the nodes that have led sent its last append."""
         self._asking = 0  # the term for which it is asking who would vote for it
         self._asked = 0.0  # when
         self._would: set[str] = set()
@@ -153,7 +155,7 @@ class Election:
     def follow(self, leader: str, append: Message) -> None:
         """Follow ``leader``, which has sent ``append``."""
         self._pass_on(leader, append)
-        self.leader_id = leader
+        self.leader_id, self.heard[leader] = leader, self._clock()
         if not self._told:
             self.postpone()
 

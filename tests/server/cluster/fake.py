@@ -115,6 +115,9 @@ class Engine:
     def current(self) -> bool:
         return self.leading and self.index == len(self._log.entries)
 
+    def has_fallen_silent(self, leader: str) -> bool:
+        return False
+
     async def transfer(self, node: str | None = None) -> None:
         self._log.lead(next(each for each in self._log.engines if each is not self))
 

@@ -104,6 +104,23 @@ async def test_whoever_writes_does_not_notice_that_another_node_is_made_active(t
     assert found == leaders
 
 
+async def test_a_write_does_not_wait_for_a_silent_leader_once_there_is_another(monkeypatch):
+    monkeypatch.setattr("caveau.server.cluster.request_forwarder._LAST_SECONDS", 3600.0)
+    async with cluster(3) as three:
+        a, _, c = three.nodes
+        proposed, frozen = asyncio.Event(), asyncio.get_running_loop().create_future()
+        monkeypatch.setattr(a.engine, "propose", lambda batch: proposed.set() or frozen)
+        monkeypatch.setattr(c.engine, "has_fallen_silent", lambda leader: leader == "a")
+        write = asyncio.ensure_future(c.ask("POST", "kv-v2/data/a", {"data": {}}))
+        await proposed.wait()
+        three.lead(1)
+        try:
+            async with asyncio.timeout(20):
+                assert (await write).status == 503
+        finally:
+            frozen.set_exception(NotLeader(None))
+
+
 async def test_a_node_that_has_handed_over_passes_on_what_still_comes(monkeypatch):
     monkeypatch.setattr("caveau.server.cluster.leadership._NOTICE_SECONDS", 3600.0)
     async with cluster(3) as three:

@@ -71,6 +71,7 @@ async def test_a_leader_that_dies_is_replaced_and_nothing_acknowledged_is_lost(t
         successor = await three.leader()
         await successor.propose({"after": b"v"})
         assert acknowledged <= set(await successor.table.list(""))
+        await until(lambda: successor.has_fallen_silent("a"))
         back = await three.make("a")
         await back.open()
         await back.read_index()
@@ -82,6 +83,7 @@ async def test_leadership_is_handed_over_at_once(tmp_path: Path) -> None:
         await three.nodes["a"].transfer("c")
         await until(lambda: three.nodes["c"].leading)
         assert not three.nodes["a"].leading
+        assert not three.nodes["c"].has_fallen_silent("a")
         await three.nodes["c"].propose({"k": b"v"})
         with pytest.raises(MembershipRefused, match="not a voter that is connected"):
             await three.nodes["c"].transfer("nobody")
