@@ -13,6 +13,7 @@ from typing import Final, Self
 
 from ...framework.errors import InvalidRequest
 from ..logs.logs import archives
+from . import page_cache
 from .device import Device
 from .disk import Disk
 from .options import Options
@@ -113,6 +114,8 @@ class FileDevice:
             raise
         self._size += written
         self._torn = False
+        if self._size % page_cache.KEPT < written and self._regular:
+            page_cache.trim(self._name)
 
     def _take_back(self, written: int) -> None:
         """Remove the part of a group that was written before an error such as a full disk."""

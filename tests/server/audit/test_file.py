@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import os
+import shutil
+import subprocess
+import threading
 
 import pytest
+from caveau.server.audit import page_cache
 from caveau.server.audit.file import FileDevice
 from caveau.server.logs.logs import archives
 
@@ -162,3 +166,23 @@ def test_a_file_that_cannot_be_set_aside_grows_on(path, monkeypatch):
     for number in range(3):
         device.write([b"%d\n" % number])
     assert path.read_bytes() == b"0\n1\n2\n"
+
+
+@pytest.mark.skipif(not shutil.which("fincore"), reason="needs fincore, of util-linux")
+def test_only_the_end_of_a_long_log_stays_in_the_system_s_cache(path, monkeypatch):
+    if subprocess.check_output(["stat", "-f", "-c", "%T", path.parent], text=True).strip() in ("tmpfs", "zfs"):
+        pytest.skip("this file system does not take advice about its cache")
+    monkeypatch.setattr(page_cache, "KEPT", 4 << 20)
+    line = b"x" * ((1 << 20) - 1) + b"\n"
+    device = FileDevice(path)
+    with path.open("ab") as same:
+        for _ in range(40):
+            device.write([line])
+            os.fsync(same.fileno())  # as if the disk were quicker than the requests
+            for thread in threading.enumerate():
+                if thread.name == "audit cache":
+                    thread.join()
+    device.close()
+    cached = int(subprocess.check_output(["fincore", "--bytes", "--noheadings", "--output=RES", path]))
+    assert cached <= 20 << 20
+    assert path.read_bytes() == line * 40

@@ -1,0 +1,30 @@
+"""Keeps a busy log from filling the system's cache of files.
+
+Old entries are rarely read, and would displace what is. In a virtual machine, memory that was free must also be fetched
+from the host first, which makes writing an entry take three times as long.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import suppress
+from threading import Thread
+from typing import Final
+
+KEPT: Final = 16 << 20
+"""So many bytes at the end of a log stay in the cache, for programs that follow it."""
+
+
+def trim(log: str) -> None:
+    """Call this whenever a log has grown by ``KEPT`` bytes. It neither waits nor fails."""
+    with suppress(RuntimeError):  # there are too many threads
+        Thread(target=_drop, args=(log,), name="audit cache", daemon=True).start()
+
+
+def _drop(log: str) -> None:
+    """The system drops only what is on the disk, and begins to save the rest. So each part is named several times."""
+    with suppress(OSError), open(os.open(log, os.O_WRONLY | os.O_NONBLOCK), "ab", buffering=0) as file:
+        if sys.platform == "linux" and (end := file.tell() - KEPT) > 0:
+            start = max(0, end - 3 * KEPT)
+            os.posix_fadvise(file.fileno(), start, end - start, os.POSIX_FADV_DONTNEED)
