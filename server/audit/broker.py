@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from time import perf_counter
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from ..config import ServerConfig
     from ..namespaces.tenant import Tenant
     from ..requests.request import Incoming
+    from .entry import Entries, Formatter
 
 
 FAILURES = "audit.log_request_failure", "audit.log_response_failure"
@@ -72,7 +74,7 @@ class Broker(Devices):
         self, handle: Callable[[Incoming], Awaitable[Response]], tenant: Tenant, incoming: Incoming
     ) -> Response:
         """Call ``handle``, and return its response after it is recorded. Also raises AuditFailed."""
-        incoming.outcome.audit = record = Record.of(self, incoming, tenant)
+        incoming.outcome.audit = record = Record(self, incoming, tenant, incoming.op, tenant.namespace)
         try:
             record.response = response = await handle(incoming)
         except (AuditFailed, Conflict):  # after a conflict, the request that has made this one runs again
@@ -95,9 +97,10 @@ class Broker(Devices):
     async def recorded(self, record: Record) -> None:
         """Wait until the entries that a request needs are recorded. Raises AuditFailed, and Sealed if the devices were
         closed meanwhile, except for the request that sealed the server."""
-        if record.is_large():
+        record.lines = None  # those of a request that was cancelled before its turn
+        if record.is_large():  # hashing its values takes long
             record.place()
-            await asyncio.to_thread(self._format, record, self._now())
+            record.lines = await asyncio.to_thread(self._format, record, self._now())
         if self.closed:
             if record.error is not None or record.incoming.path == "sys/seal":
                 return
@@ -120,7 +123,7 @@ class Broker(Devices):
 
     def passed_on(self, tenant: Tenant, incoming: Incoming) -> None:
         """Record a request that another node answers. Nothing waits for this, because that node records it too."""
-        Record.of(self, incoming, tenant).broken_off()
+        Record(self, incoming, tenant, incoming.op, tenant.namespace).broken_off()
 
     def relayed(self, path: str, salt: str, entries: bytes, recorded: Callable[[str], None]) -> None:
         """Write entries from another process of this server to a device. Then ``recorded`` is called with the reason if
@@ -129,7 +132,7 @@ class Broker(Devices):
         if device is None or device.entry.salt != salt:  # another device may have this path now
             recorded("it was disabled")
             return
-        group = device.channel.post(entries)  # the other process counts them
+        group = device.channel.post(entries, b"", counts=False)  # the other process counts them
         device.channel.start(may_wait=self._has_one_device)
         if group.done:
             recorded(group.error)
@@ -164,15 +167,15 @@ class Broker(Devices):
         now = self._now()
         for record, waiter in turn.records:
             try:
-                if record.asked is None:
-                    self.post_request(record, now)
-                    turn.asked += 1
-                if record.ended:
-                    record.answered = self._post(record, now, ended=True)
-                    turn.answered += 1
+                turn.asked += record.asked is None
+                self.post(record, now)
+                turn.answered += record.answered is not None
             except Exception as error:
                 if not waiter.done():
                     waiter.set_exception(error)
+                record.response = None  # it is not sent, but the request must still be in the log
+                with suppress(Exception):
+                    self.post(record, now)
         for device in self.devices.values():
             device.channel.start(may_wait=self._has_one_device)
         for record, waiter in turn.records:
@@ -194,35 +197,27 @@ class Broker(Devices):
     def _now(self) -> bytes:
         return rfc3339(self._clock.time()).encode()
 
-    def _format(self, record: Record, now: bytes) -> None:
-        """Create the entries of a request with very many values. Hashing them takes long."""
-        record.lines = record.lines or {}
-        for device in tuple(self.devices.values()):
-            formatter = device.formatter
-            if record.asked is None:
-                record.lines[formatter, False] = formatter.request(record, self._began(record, now))
-            if record.ended:
-                record.lines[formatter, True] = formatter.response(record, now)
+    def _format(self, record: Record, now: bytes) -> dict[Formatter, Entries]:
+        return {each.formatter: each.formatter.entries(record, now) for each in tuple(self.devices.values())}
 
-    def _began(self, record: Record, now: bytes) -> bytes:
-        return rfc3339(record.began).encode() if record.began else now or self._now()
-
-    def post_request(self, record: Record, now: bytes = b"") -> None:
-        """Pass the entry of a request to all devices that record it."""
+    def post(self, record: Record, now: bytes = b"") -> None:
+        """Pass the entries that are due to all devices that record them."""
         record.place()
-        record.asked = self._post(record, self._began(record, now), ended=False)
-
-    def _post(self, record: Record, time: bytes, *, ended: bool) -> list[Group]:
-        """The same for the entry of a request, or of its response if it has ``ended``. Returns their groups."""
-        groups = []
+        asked, answered = [], []
         for device in self.devices.values():
-            formatter = device.formatter
-            line = record.lines.get((formatter, ended)) if record.lines else None
-            if line is None:
-                line = formatter.response(record, time) if ended else formatter.request(record, time)
-            if line:  # otherwise the device filters it out
-                groups.append(device.channel.post(line, asked=not ended, answered=ended))
-        return groups
+            formatted = record.lines and record.lines.get(device.formatter)
+            request, response = formatted or device.formatter.entries(record, now or self._now())
+            if request or response:
+                group = device.channel.post(request, response)
+                if request:
+                    asked.append(group)
+                if response:
+                    answered.append(group)
+        record.lines = None
+        if record.asked is None:
+            record.asked = asked
+        if record.ended:
+            record.answered = answered
 
     async def open(self, tenant: Tenant) -> None:
         """Activate the stored devices and those in the configuration, even if they do not work now. Raises AuditFailed

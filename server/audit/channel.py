@@ -83,24 +83,27 @@ class Channel:
         self._thread = threading.Thread(target=self._run, name=f"audit {path}", daemon=True)
         self._thread.start()
 
-    def post(self, entry: bytes, *, asked: bool = False, answered: bool = False) -> Group:
-        """Queue an entry for the next ``start``: that of a request (``asked``), or of a response (``answered``). The
-        returned group will have the result."""
+    def post(self, request: bytes, response: bytes, counts: bool = True) -> Group:
+        """Queue the entries of a request and its response for the next ``start``. One of them may be empty. The
+        returned group will have the result. ``counts``: whether the metrics include them."""
         group = self._filling
         if group is None:
             if self._hung:
-                return self._refused(self.failure)
+                return self._refused(self.failure, request, response)
             group = self._filling = Group(self.path)
         elif group.size > _BACKLOG and self._writing is not None:
-            return self._refused("it is too slow, and its queue is full")
-        group.entries.append(entry)
-        group.asked += asked
-        group.answered += answered
-        group.size += len(entry)
+            return self._refused("it is too slow, and its queue is full", request, response)
+        if request:
+            group.entries.append(request)
+            group.asked += counts
+        if response:
+            group.entries.append(response)
+            group.answered += counts
+        group.size += len(request) + len(response)
         return group
 
-    def _refused(self, why: str) -> Group:
-        self.lost += 1
+    def _refused(self, why: str, request: bytes, response: bytes) -> Group:
+        self.lost += bool(request) + bool(response)
         group = Group(self.path)
         group.settle(why)
         return group

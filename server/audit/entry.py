@@ -6,7 +6,7 @@ import hashlib
 import os
 from collections.abc import Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
@@ -26,6 +26,7 @@ from ...framework.errors import (
     UnsupportedPath,
 )
 from ...framework.messages import WrapInfo
+from ...framework.records import dataclass
 from ..filters import condition, exclusions, without
 from . import jsonx
 from .hashing import Hash, Hasher, clear, hidden
@@ -57,7 +58,12 @@ _ERRORS: Final = (
 )
 
 
-class Frame(NamedTuple):
+Entries = tuple[bytes, bytes]
+"""The lines of a request and of its response. Each is empty if it is not due, or the device filters it out."""
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
     """The JSON that all entries with the same token, policy decision, mount and operation share.
 
     It is cached by the identity of these objects, so they must exist as long as it does (``keeps_alive``). Of a mount,
@@ -82,7 +88,7 @@ class Formatter:
 
     def __init__(self, options: Options, salt: bytes, *, prefixes: bool) -> None:
         """``prefixes`` is whether the server's configuration allows the option ``prefix``. Raises InvalidRequest."""
-        self.hash = Hasher(salt)
+        self.hash = Hasher(salt).hash
         raw = options.flag("log_raw")
         self._hash: Hash = clear if raw else self.hash
         self._accessor: Hash = self._hash if options.flag("hmac_accessor", True) else clear
@@ -100,28 +106,34 @@ class Formatter:
         self._is_plain = self._filter is None and not self._exclusions and not prefix and not self.is_xml
         self._frames: dict[tuple[int, int, tuple[int, str] | None, str], Frame] = {}
         self._answers: dict[bytes, bytes] = {}
-        self._digest = hashlib.blake2b(digest_size=16, key=os.urandom(32))
+        self._digest = hashlib.blake2b(digest_size=16, salt=os.urandom(16))
 
-    def request(self, record: Record, time: bytes) -> bytes:
-        """The entry of a request, with the reason if it is refused. Empty if the device filters it out."""
+    def entries(self, record: Record, now: bytes) -> Entries:
+        """The entries that are due: that of the request unless it is written, and that of its response or error."""
+        ended = record.response is not None or record.error is not None
+        if record.asked is not None:
+            frame, request = (record.texts and record.texts.get(self)) or (None, b"")
+            return b"", self._response(record, now, frame, request) if ended else b""
         refused = not record.began and (record.error is not None or record.gone)
         frame = self._frame(record, refused)
         request = self._request_json(record, frame)
-        record.texts[self] = frame, request
+        time = rfc3339(record.began).encode() if record.began else now
         problem = _error_json(record.refusal) if refused else b""
         line = b"".join((_TIME, time, frame.request_start, request, problem, b"}\n"))
-        return line if self._is_plain else self._wanted(line)
+        if not ended:
+            record.texts = {**(record.texts or {}), self: (frame, request)}
+        line = line if self._is_plain else self._wanted(line)
+        return line, self._response(record, now, frame, request) if ended else b""
 
-    def response(self, record: Record, time: bytes) -> bytes:
-        """The entry of a response or an error. Empty if the device filters it out."""
-        frame, request = record.texts.get(self) or (None, b"")
+    def _response(self, record: Record, time: bytes, frame: Frame | None, request: bytes) -> bytes:
+        """The entry of a response or an error. ``frame`` and ``request`` are from the request's entry, if any."""
         response, error = record.response, record.error
         if frame is None or error is not None:
             frame = self._frame(record, error is not None)
         start, problem = frame.response_start, b""
         if response is not None:
             fields = self._response_json(record, frame, response)
-            if record.is_login and (auth := response.auth or _wrapped_login(record.given)):
+            if (auth := response.auth or (record.given and _wrapped_login(record.given))) and record.is_login:
                 start = _RESPONSE % orjson.dumps(self._response_auth(record, auth))
         else:
             text, problem = str(error), _error_json(error)
@@ -246,11 +258,11 @@ class Formatter:
     def _headers(self, record: Record) -> dict[str, list[str]]:
         given = record.incoming.headers
         found = {}
-        for name, hashed in record.headers.items():
+        for name in (wanted := record.headers):
             if name in given:
                 values = given.getall(name) if hasattr(given, "getall") else [given[name]]
                 # Headers are hashed even if the device has ``log_raw``.
-                found[name] = list(map(self.hash, values)) if hashed else values
+                found[name] = list(map(self.hash, values)) if wanted[name] else values
         return found
 
     # The response
@@ -275,7 +287,7 @@ class Formatter:
             fields.append(b'"data":' + self._data(record, frame.plain_response_keys, response))
         if response.warnings:
             fields.append(b'"warnings":' + orjson.dumps(list(response.warnings)))
-        return fields[0] if len(fields) == 1 else b",".join(fields)
+        return b",".join(fields)
 
     def _wrap(self, wrap: WrapInfo) -> dict[str, Any]:
         info: dict[str, Any] = {
@@ -312,7 +324,8 @@ class Formatter:
         """Hash ``data``, whose JSON is ``text``. Results are cached, because most reads repeat earlier ones. The cache
         key is a digest, so that the cache contains no secrets."""
         hashed = self._digest.copy()
-        hashed.update(b"stored" if stored or type(data) is orjson.Fragment else b"")
+        if stored or type(data) is orjson.Fragment:
+            hashed.update(b"stored")
         hashed.update(text)
         digest = hashed.digest()
         known = self._answers.get(digest)
@@ -341,10 +354,8 @@ class Formatter:
         return {key: value for key, value in shown.items() if value}
 
 
-def _wrapped_login(token: TokenEntry | None) -> Mapping[str, Any] | None:
+def _wrapped_login(token: TokenEntry) -> Mapping[str, Any]:
     """The token of a login whose response is wrapped, in wire format without the token itself."""
-    if token is None:
-        return None
     return {
         "accessor": token.accessor,
         "policies": token.policies,

@@ -36,7 +36,7 @@ class Hasher:
         self._inner = hashlib.sha256(bytes(byte ^ 0x36 for byte in key))
         self._outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in key))
 
-    def __call__(self, text: str) -> str:
+    def hash(self, text: str) -> str:
         """Returns ``hmac-sha256:`` and 64 hexadecimal digits."""
         inner = self._inner.copy()
         inner.update(text.encode("utf-8", "surrogatepass"))

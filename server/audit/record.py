@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
-from dataclasses import field
 from typing import TYPE_CHECKING, Final
 
 import orjson
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
     from ..tokens.tokens import TokenEntry
     from .broker import Broker
     from .channel import Group
-    from .entry import Formatter, Frame
+    from .entry import Entries, Formatter, Frame
 
 _READS: Final = frozenset({"read", "list", "scan"})
 _LONG: Final = 32 << 10  # bytes of JSON; to hash 2,000 values of 16 bytes takes 4 ms
@@ -46,21 +45,16 @@ class Record:
     gone: bool = False  # whether there will be neither a response nor an error
     given: TokenEntry | None = None  # the token in the response
     data_json: bytes = b""  # of the response's data, if it is short
-    texts: dict[Formatter, tuple[Frame, bytes]] = field(default_factory=dict)  # the request's part of each entry
-    # entries that were created in advance: for each formatter, that of the request and that of the response (True)
-    lines: dict[tuple[Formatter, bool], bytes] | None = None
+    texts: dict[Formatter, tuple[Frame, bytes]] | None = None  # the request's part, until there is a response
+    lines: dict[Formatter, Entries] | None = None  # if they were created in advance
     asked: list[Group] | None = None  # the groups of the request's entry, after it is written
     answered: list[Group] | None = None  # the groups of the response's entry
-
-    @classmethod
-    def of(cls, broker: Broker, incoming: Incoming, tenant: Tenant) -> Record:
-        return cls(broker, incoming, tenant, incoming.op, tenant.namespace)
 
     @classmethod
     def of_the_first_device(cls, broker: Broker, req: CoreRequest) -> Record:
         """Create the record of the request that enables the first device. The request itself could not be recorded, but
         its response is."""
-        record = cls.of(broker, req.incoming, req.tenant)
+        record = cls(broker, req.incoming, req.tenant, req.op, req.tenant.namespace)
         record.found(req, req.permissions.allow(req.op, req.acl_path))
         record.asked = []
         return record
@@ -100,7 +94,7 @@ class Record:
 
     def _post(self) -> None:
         self._broker.turn()
-        self._broker.post_request(self)
+        self._broker.post(self)
 
     def place(self) -> None:
         """Find the mount and namespace of a request that failed before it was routed."""

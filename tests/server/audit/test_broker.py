@@ -11,10 +11,12 @@ from typing import Any
 
 import orjson
 import pytest
+from caveau.framework import Response
 from caveau.framework.errors import InvalidRequest, Sealed
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import Enabled, Entry
 from caveau.server.config import AuditConfig
+from caveau.server.requests.request import Incoming
 from caveau.tests.peers import NOWHERE
 from caveau.tests.server.audit.conftest import Memory
 from caveau.tests.server.harness import Server
@@ -325,6 +327,18 @@ async def test_a_request_that_is_broken_off_is_recorded(only):
         await task
     await server.call("read", "sys/mounts")
     assert b'"path":"kv-v1/a"' in device.written[0]
+
+
+async def test_a_request_is_recorded_even_if_its_response_cannot_be(audited):
+    await audited.enable()
+
+    async def answer(incoming):
+        return Response(data={"value": object()})
+
+    with pytest.raises(TypeError, match="no JSON form"):
+        await audited.server.core.audit.record(answer, audited.server.tenant, Incoming("1", "read", "odd/value"))
+    await audited.server.call("read", "sys/mounts")  # its entries are written after those
+    assert [each["type"] for each in audited.entries() if each["request"]["path"] == "odd/value"] == ["request"]
 
 
 async def test_nothing_is_answered_once_the_devices_are_closed(only):
