@@ -8,4 +8,4 @@ N = TypeVar("N", int, float)
 
 
 def lesser(*limits: N) -> N:
-    return min(filter(None, limits), default=0)
+    return min(filter(None, limits)) if any(limits) else 0

@@ -134,7 +134,7 @@ class Timing:
             return
         self.count += len(buffer)
         self.total += sum(buffer)
-        self._low, self._high = min(self._low, *buffer), max(self._high, *buffer)
+        self._low, self._high = min(self._low, min(buffer)), max(self._high, max(buffer))
         self._recent.extend(buffer)
         buffer.clear()
 

@@ -217,7 +217,7 @@ class Params:
                 values["extra"] = body
             elif ignored or replaced:
                 warnings = _complaints(ignored, replaced)
-        if not cls._required <= values.keys():
+        if not values.keys() >= cls._required:
             missing = next(name for name in cls.specs if name in cls._required and name not in values)
             raise InvalidRequest(f"missing {cls.specs[missing].key}")
         values["given"] = frozenset(given)

@@ -78,7 +78,7 @@ class Store(Commits):
         self._active.pop(txn, None)
         txn._callbacks = []  # they refer to the request, which refers to ``txn``
         if self._history:
-            self._history.trim(next((old._start for old in self._active), None))
+            self._history.trim(next(iter(self._active))._start if self._active else None)
 
     async def run(self, handler: Callable[[Transaction, *Ts], Awaitable[T]], attempts: int = ATTEMPTS, *args: *Ts) -> T:
         """Run ``handler(txn, *args)`` in a transaction and commit it. After a Conflict, run it again in a new one.

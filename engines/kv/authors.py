@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from sys import intern
 
 from ...framework.messages import Request
 
@@ -21,7 +22,14 @@ def author(req: Request, operation: str = "") -> Author:
 
 
 def join(operation: str, entity_id: str, client_id: str, actor: str) -> Author:
-    return f"{operation},{entity_id},{'' if entity_id else client_id},{actor}"
+    return intern(f"{operation},{entity_id},{'' if entity_id else client_id},{actor}")  # many versions have the same
+
+
+def only_of(versions: Mapping[str, object], authors: dict[str, Author]) -> dict[str, Author]:
+    """Remove the authors of other versions from ``authors``, and return it."""
+    for number in authors.keys() - versions.keys():
+        del authors[number]
+    return authors
 
 
 def describe(author: Author | None) -> Mapping[str, str] | None:

@@ -15,7 +15,7 @@ from ...framework.messages import NOT_ASKED, Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, patch, read, update
 from ...framework.wire import INT, MAP, Wire
-from .authors import author
+from .authors import author, only_of
 from .paths import check_writable
 from .records import Config, Secret, deleted_at, is_readable, version_of
 from .secrets import SecretPath, Secrets, version_key
@@ -161,8 +161,8 @@ class DataRoutes(Secrets):
             current_version=number,
             oldest_version=oldest,
             versions=versions,
-            created_by={each: by for each, by in secret.created_by.items() if each in versions} | {name: who},
-            deleted_by={each: by for each, by in secret.deleted_by.items() if each in versions},
+            created_by=only_of(versions, {**secret.created_by, name: who}),
+            deleted_by=secret.deleted_by and only_of(versions, dict(secret.deleted_by)),
             last_updated_by=who,
         )
         storage.put(version_key(path, number), data, new=True)

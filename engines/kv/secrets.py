@@ -33,6 +33,7 @@ from .logins import Logins
 from .records import Config, Secret, Version, Whole, is_readable, notes_in, parts
 
 CONFIG = "config"
+_DEFAULTS = Config()
 _REMEMBERED = 1024  # secrets whose decoded metadata is cached: decoding takes 1.5 us, and an entry up to 4 KB
 
 
@@ -74,7 +75,7 @@ class Secrets(SecretKeeper):
 
     async def config(self, storage: ReadView) -> Config:
         raw = await storage.get(CONFIG)
-        return Config() if raw is None else Config.load(raw)
+        return _DEFAULTS if raw is None else Config.load(raw)
 
     async def find(self, storage: ReadView, path: str) -> Secret | None:
         raw = await storage.get(metadata_key(path))

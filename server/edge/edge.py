@@ -7,7 +7,7 @@ import logging
 import math
 from codecs import BOM_UTF8
 from collections.abc import AsyncIterator, Awaitable, Mapping
-from dataclasses import fields
+from dataclasses import fields, replace
 from functools import partial
 from typing import Any
 
@@ -23,7 +23,7 @@ from ...framework.errors import (
     forget_traceback,
 )
 from ...framework.jsonlimits import LimitExceeded, Limits, Reader
-from ...framework.messages import AS_SENT
+from ...framework.messages import AS_SENT, NOTHING
 from ...framework.metrics import Counter
 from ..config import ListenerConfig
 from ..core import Core
@@ -227,7 +227,7 @@ class Edge:
             self._core.check_open(op, path)
         if op == "options":
             raise UnsupportedOperation
-        return Target(op, path, data)
+        return Target(op, path, data or NOTHING)
 
     async def _page(self, request: HttpRequest, path: str) -> Answer | None:
         """The web page or one of its files. None if there is none at ``path``. Raises NotFound if the page is off."""
@@ -254,16 +254,15 @@ class Edge:
         return options
 
     def _incoming(
-        self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str, data: Mapping[str, Any],
-        **body: Any,
-    ) -> Incoming:  # fmt: skip
-        """Everything that the core needs to know about a request. ``body``: the fields of ``Incoming`` about it."""
+        self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str, data: Mapping[str, Any]
+    ) -> Incoming:
+        """Everything that the core needs to know about a request."""
         address, certificates = client_address(request, self._listener), client_certificates(request, self._listener)
         if target.path in self._streamed:
             request.protocol.has_no_limit = True
         return Incoming(
             id_, target.op, target.path, options.token, data, request.headers, options.wrap_ttl, address, certificates,
-            request.protocol.peername, options.namespace, **body,
+            request.protocol.peername, options.namespace,
         )  # fmt: skip
 
     async def _with_body(self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str) -> Incoming:
@@ -272,7 +271,7 @@ class Edge:
         method, media = request.method, options.media
         arrived = partial(self._incoming, request, target, options, id_)
         if op == "update" and path in self._streamed:
-            return arrived(query, content=_arriving(request))
+            return replace(arrived(query), content=_arriving(request))
         if method not in _WITH_BODY and not (method == "DELETE" and path in self._deleted_by_body):
             incoming = arrived(query)
             await self._bodies.discard(request)
@@ -280,9 +279,9 @@ class Edge:
         try:
             request.body = raw = await self._bodies.read(request, partial(arrived, query))
         except Refused:
-            return arrived(query, refused=True)
+            return replace(arrived(query), refused=True)
         if media in AS_SENT:
-            return arrived(query, body=raw)
+            return replace(arrived(query), body=raw)
         try:
             given = await self._data(raw, method, media)
         except CaveauError:
@@ -290,7 +289,8 @@ class Edge:
             raise
         if request.share is not None and not self._core.role.forwards:
             request.body = b""
-        return arrived({**query, **given} if method == "DELETE" else given, large=len(raw) > jsonpieces.AT_ONCE)
+        incoming = arrived({**query, **given} if method == "DELETE" else given)
+        return replace(incoming, large=True) if len(raw) > jsonpieces.AT_ONCE else incoming
 
     def _opens(self, op: str, path: str) -> bool:
         """Whether this listener answers the request without a token, even if the server is sealed."""

@@ -211,8 +211,14 @@ class Pipeline:
         loaded: tuple[Params, list[str]] | None = None
         decision: Decision | None = None
         began = checked = perf_counter()
-        if incoming.token:
-            req.client = req.token = await self._token(view, call)
+        if call.token is not None:  # one of its uses was counted
+            if await call.tenant.tokens.by_key(view, call.token.key) is None:  # it was revoked since
+                raise PermissionDenied
+            req.client = req.token = call.token
+        elif incoming.token:
+            req.client = req.token = token = await authenticate(call.tenant, view, incoming)
+            if token is not None and token.num_uses and call.needs_token:
+                raise _LimitedToken
         if call.needs_token:
             if req.token is None:
                 raise PermissionDenied(hint=for_holders_of_shares(route)) if route.by_shares else refusal(incoming)
@@ -252,17 +258,6 @@ class Pipeline:
             ttl = lesser(incoming.wrap_ttl or 0, response.wrap_ttl)
             return await wrap(call.tenant, view, response, incoming.path, ttl, incoming.id)
         return response
-
-    async def _token(self, view: View, call: Call) -> TokenEntry | None:
-        """The token of a request, or None if it is not valid."""
-        token = call.token
-        if token is None:
-            token = await authenticate(call.tenant, view, call.incoming)
-            if token is not None and token.num_uses and call.needs_token:
-                raise _LimitedToken
-        elif await call.tenant.tokens.by_key(view, token.key) is None:  # revoked after its use was counted
-            raise PermissionDenied
-        return token
 
     async def _spend(self, tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
         """The token of a request that does not reach an engine, with one use counted; None without a valid token."""

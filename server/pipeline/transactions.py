@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from ...framework import Response
 from ...framework.errors import Sealed, Unavailable
-from ...storage.store import ATTEMPTS, Transaction
+from ...storage.store import Transaction
 from ..leases.lease import EXTERNAL_SECONDS, reason
 from ..requests.request import AfterCommit
 from .call import Call
@@ -20,11 +20,23 @@ Execute: TypeAlias = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[
 async def commit(call: Call, execute: Execute) -> Response:
     """Execute a request in a transaction, and commit it. If data that it has read was changed in the meantime, it is
     executed again, unless it has external effects."""
+    tenant, mount, incoming = call.tenant, call.mount.entry.uuid, call.incoming
     hooks: list[AfterCommit] = []
+
+    def attempt(txn: Transaction) -> Awaitable[Response]:
+        hooks.clear()
+        executed = execute(txn, call, hooks)
+        return executed if incoming.also_store is None else _also_store(incoming.also_store, txn, executed)
+
+    incoming.outcome.wrote = True
+    tenant.in_progress.begin(mount)
     try:
-        response = await _committed(call, execute, hooks)
-        if (span := call.incoming.outcome.span) is not None:
-            span.committed()
+        try:
+            response = await (_once(call, attempt) if call.route.external else tenant.store.run(attempt))
+        finally:
+            tenant.in_progress.end(mount)
+        if incoming.outcome.span is not None:
+            incoming.outcome.span.committed()
         for hook in hooks:
             await _after_commit(hook)
         return response
@@ -32,24 +44,12 @@ async def commit(call: Call, execute: Execute) -> Response:
         hooks.clear()  # they refer to the request, which refers to them
 
 
-async def _committed(call: Call, execute: Execute, hooks: list[AfterCommit]) -> Response:
-    tenant, mount = call.tenant, call.mount.entry.uuid
-    call.incoming.outcome.wrote = True
-
-    async def attempt(txn: Transaction) -> Response:
-        hooks.clear()
-        response = await execute(txn, call, hooks)
-        if call.incoming.also_store is not None:
-            call.incoming.also_store(txn, response)
-        return response
-
-    tenant.in_progress.begin(mount)
-    try:
-        if call.route.external:
-            return await _once(call, attempt)
-        return await tenant.store.run(attempt, ATTEMPTS)
-    finally:
-        tenant.in_progress.end(mount)
+async def _also_store(
+    store: Callable[[Transaction, Response], None], txn: Transaction, executed: Awaitable[Response]
+) -> Response:
+    response = await executed
+    store(txn, response)
+    return response
 
 
 async def _once(call: Call, attempt: Callable[[Transaction], Awaitable[Response]]) -> Response:

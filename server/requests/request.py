@@ -157,6 +157,7 @@ class CoreRequest(Request):
         return self.acl
 
 
+_ID, _IDS = "xxxxxxxx-xxxx-4xxx-axxx-xxxxxxxxxxxx ", 256
 _unused_ids: list[str] = []
 
 
@@ -164,6 +165,9 @@ def new_request_id() -> str:
     """A random UUID (RFC 9562, version 4). Many are made at once, because each call to the system lets other threads
     take the interpreter."""
     if not _unused_ids:
-        texts = os.urandom(16 * 128).hex(" ", 16).split()
-        _unused_ids.extend([f"{id_[:8]}-{id_[8:12]}-4{id_[13:16]}-a{id_[17:20]}-{id_[20:]}" for id_ in texts])
+        digits = bytearray(os.urandom(len(_ID) * _IDS // 2).hex(), "ascii")
+        for place, character in enumerate(_ID):
+            if character != "x":
+                digits[place :: len(_ID)] = character.encode() * _IDS
+        _unused_ids.extend(digits.decode().split())
     return _unused_ids.pop()

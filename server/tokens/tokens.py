@@ -18,6 +18,7 @@ import hashlib
 import os
 import string
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import lru_cache
 from time import perf_counter
 
 from ...framework.base64text import for_url
@@ -113,12 +114,9 @@ class TokenStore:
         dot = text.rfind(".")
         return text[dot + 1 :] if dot >= _SHORTEST and text[dot + 1 :] in self._namespaces else ""
 
-    def _at(self, kind: str, key: str) -> str:
-        return _place(prefix_of(key), kind) + key
-
     def record(self, key: str) -> str:
         """The storage key of the token with this hash."""
-        return self._at("id", key)
+        return _at("id", key)
 
     async def lookup(self, view: ReadView, text: str) -> TokenEntry | None:
         """The valid token with this text. Returns None if it does not exist, is expired, used up or being revoked.
@@ -128,7 +126,7 @@ class TokenStore:
         if text.startswith(BATCH_PREFIX):
             return await self._open_batch(view, text)
         key = self.hash(text)
-        raw = await view.get(self._at("id", key))
+        raw = await view.get(_at("id", key))
         if raw is None:
             return await self._open_batch(view, text) if text.startswith(adopted.BATCH_PREFIX) else None
         entry = self._live(self._decoded(key, raw))
@@ -138,7 +136,7 @@ class TokenStore:
 
     async def by_key(self, view: ReadView, key: str) -> TokenEntry | None:
         """The token with this hash, expired or not."""
-        raw = await view.get(self._at("id", key))
+        raw = await view.get(_at("id", key))
         return None if raw is None else self._decoded(key, raw)
 
     async def by_accessor(self, view: ReadView, accessor: str) -> TokenEntry | None:
@@ -147,7 +145,7 @@ class TokenStore:
         if dot and namespace not in self._namespaces:
             return None
         if is_random(accessor):
-            key = (await view.get(self._at("accessor", accessor)) or b"").decode()
+            key = (await view.get(_at("accessor", accessor)) or b"").decode()
         else:
             key = self._accessors.key(accessor)
         if not key:
@@ -199,7 +197,7 @@ class TokenStore:
     def adopt(self, view: View, entry: TokenEntry) -> None:
         """Store a token that another server has issued, with its ``key``. Its accessor and its lease id stay."""
         if is_random(entry.accessor):
-            view.put(self._at("accessor", entry.accessor), entry.key.encode(), new=True)
+            view.put(_at("accessor", entry.accessor), entry.key.encode(), new=True)
         else:
             entry = entry._replace(accessor=self._accessors.of(entry.key))
         self._add(view, entry, prefix_of(entry.key), entry.key.encode() if entry.lease else b"")
@@ -215,7 +213,7 @@ class TokenStore:
             self._leases[prefix].add(view, id_, lease, entry.login_role)
 
     def put(self, view: View, entry: TokenEntry) -> None:
-        view.put(self._at("id", entry.key), entry.dump())
+        view.put(_at("id", entry.key), entry.dump())
 
     def extend(self, view: View, entry: TokenEntry, ttl: int, now: float) -> TokenEntry:
         """Set a new expiration time, ``ttl`` seconds from ``now``."""
@@ -244,13 +242,13 @@ class TokenStore:
 
     def children(self, key: str) -> str:
         """The prefix under which the children of a token are recorded."""
-        return f"{self._at('parent', key)}/"
+        return f"{_at('parent', key)}/"
 
     def remove(self, view: View, entry: TokenEntry) -> None:
         """Delete what is stored of one token; its children and what its text opens are left."""
-        view.delete(self._at("id", entry.key))
+        view.delete(_at("id", entry.key))
         if is_random(entry.accessor):
-            view.delete(self._at("accessor", entry.accessor))
+            view.delete(_at("accessor", entry.accessor))
         if entry.parent:
             view.delete(self.children(entry.parent) + entry.key)
         if entry.expire_time:
@@ -309,6 +307,12 @@ class TokenStore:
         if entry.parent and self._live(await self.by_key(view, entry.parent)) is None:
             return None
         return self._live(await self.trees.outside(view, entry) if self.is_revoking else entry)
+
+
+@lru_cache(256)
+def _at(kind: str, key: str) -> str:
+    """The storage key of a token's entry of this kind."""
+    return _place(prefix_of(key), kind) + key
 
 
 def _place(prefix: str, kind: str) -> str:
