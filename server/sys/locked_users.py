@@ -30,9 +30,9 @@ class LockedUserRoutes(SystemRoutes):
         for namespace in await stored(req.root, namespaces.below(here, deep=True)):
             with contextlib.suppress(NotFound):  # it is being deleted
                 await namespaces.tenant(namespace)  # loads its lockouts
-        locked = self.core.lockout.locked(here, p.mount_accessor) or [(here, {})]
+        locked = [each for each in self.core.lockout.locked(here, p.mount_accessor) if may_below(req, each[0].path)]
         by_namespace: list[dict[str, Any]] = []
-        for namespace, mounts in locked:
+        for namespace, mounts in locked or [(here, {})]:
             if p.mount_accessor:
                 mounts.setdefault(p.mount_accessor, [])
             by_namespace.append({

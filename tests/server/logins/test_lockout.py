@@ -253,6 +253,21 @@ async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(serve
     assert (await locked(server))["total"] == 0
 
 
+async def test_locked_users_of_a_namespace_below_are_shown_only_with_a_rule_for_that(server):
+    await server.call("update", "sys/namespaces/n1")
+    await server.call("update", "n1/sys/auth/userpass", {"type": "userpass"})
+    await server.call("update", "n1/auth/userpass/users/zoe", {"password": "right"})
+    for _ in range(5):
+        with pytest.raises(InvalidCredentials):
+            await server.call("update", "n1/auth/userpass/login/zoe", {"password": "wrong"}, token="")
+    await server.policy("here", 'path "sys/locked-users" { capabilities = ["read"] }')
+    await server.policy("below", 'path "n1/sys/locked-users" { capabilities = ["read"] }')
+    shown = (await server.call("read", "sys/locked-users", token=await server.token(["here"]))).data
+    assert (shown["total"], [each["namespace_path"] for each in shown["by_namespace"]]) == (0, [""])
+    shown = (await server.call("read", "sys/locked-users", token=await server.token(["here", "below"]))).data
+    assert shown["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"] == ["zoe"]
+
+
 async def test_lockouts_end_with_their_namespace(server):
     for _ in range(2):
         await server.call("update", "sys/namespaces/n1")
