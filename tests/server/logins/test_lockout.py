@@ -236,13 +236,17 @@ async def test_lockouts_in_a_namespace(server):
     await server.call("update", "n1/auth/userpass/login/zoe", {"password": "right"}, token="")
 
 
-async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(server):
+async def lock_out_zoe_below(server):
     await server.call("update", "sys/namespaces/n1")
     await server.call("update", "n1/sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "n1/auth/userpass/users/zoe", {"password": "right"})
     for _ in range(5):
         with pytest.raises(InvalidCredentials):
             await server.call("update", "n1/auth/userpass/login/zoe", {"password": "wrong"}, token="")
+
+
+async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(server):
+    await lock_out_zoe_below(server)
     of = (await server.call("read", "n1/sys/auth/userpass")).data["accessor"]
     await server.policy("here", 'path "sys/locked-users/*" { capabilities = ["update"] }')
     await server.policy("below", 'path "n1/sys/locked-users/*" { capabilities = ["update"] }')
@@ -254,12 +258,7 @@ async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(serve
 
 
 async def test_locked_users_of_a_namespace_below_are_shown_only_with_a_rule_for_that(server):
-    await server.call("update", "sys/namespaces/n1")
-    await server.call("update", "n1/sys/auth/userpass", {"type": "userpass"})
-    await server.call("update", "n1/auth/userpass/users/zoe", {"password": "right"})
-    for _ in range(5):
-        with pytest.raises(InvalidCredentials):
-            await server.call("update", "n1/auth/userpass/login/zoe", {"password": "wrong"}, token="")
+    await lock_out_zoe_below(server)
     await server.policy("here", 'path "sys/locked-users" { capabilities = ["read"] }')
     await server.policy("below", 'path "n1/sys/locked-users" { capabilities = ["read"] }')
     shown = (await server.call("read", "sys/locked-users", token=await server.token(["here"]))).data
@@ -346,12 +345,7 @@ async def test_lockouts_of_a_mount_that_is_gone_are_deleted(server):
 
 
 async def test_lockouts_in_a_namespace_that_nobody_has_used_since_the_start(server):
-    await server.call("update", "sys/namespaces/n1")
-    await server.call("update", "n1/sys/auth/userpass", {"type": "userpass"})
-    await server.call("update", "n1/auth/userpass/users/zoe", {"password": "right"})
-    for _ in range(5):
-        with pytest.raises(InvalidCredentials):
-            await server.call("update", "n1/auth/userpass/login/zoe", {"password": "wrong"}, token="")
+    await lock_out_zoe_below(server)
     server = await restarted(server)
     assert (await locked(server))["total"] == 1
     server = await restarted(server)
