@@ -26,7 +26,7 @@ from caveau.framework.optional_packages import extra
 
 with extra("benchmarks", "a benchmark"):
     from hvac.exceptions import VaultError
-from machine import machine
+from machine import machine, stolen_seconds
 from servers import CAVEAU, OPENBAO, Product, Server, audited, caveau
 
 NAMES = (CAVEAU.name, OPENBAO.name)
@@ -258,7 +258,10 @@ def main() -> int:
         print("  ".join(f"{name}={value}" for name, value in facts.items()))
         if facts["filesystem"] == "tmpfs":
             print("warning: a durable write costs nothing on a tmpfs; use --dir", file=sys.stderr)
+        began, stolen = time.monotonic(), stolen_seconds()
         rows = measure(plan, Path(directory), products)
+        facts["stolen_percent"] = round(100 * (stolen_seconds() - stolen) / (time.monotonic() - began))
+        print(f"stolen_percent={facts['stolen_percent']}")
     if options.audited:
         rows = [replace(row, target=None) for row in rows]
     print(table(rows))

@@ -27,5 +27,11 @@ def machine(directory: Path) -> dict[str, str | int | float]:
     }
 
 
+def stolen_seconds() -> float:
+    """How long each processor of a virtual machine has waited for its host since it was started, on average."""
+    steal = Path("/proc/stat").read_text().split(maxsplit=9)[8]
+    return int(steal) / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
 def output(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
