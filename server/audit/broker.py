@@ -97,7 +97,7 @@ class Broker(Devices):
     async def recorded(self, record: Record) -> None:
         """Wait until the entries that a request needs are recorded. Raises AuditFailed, and Sealed if the devices were
         closed meanwhile, except for the request that sealed the server."""
-        record.lines = None  # those of a request that was cancelled before its turn
+        record.lines = None  # an earlier call may have been cancelled before they were used
         if record.is_large():  # hashing its values takes long
             record.place()
             record.lines = await asyncio.to_thread(self._format, record, self._now())

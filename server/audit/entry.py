@@ -109,8 +109,8 @@ class Formatter:
         self._digest = hashlib.blake2b(digest_size=16, salt=os.urandom(16))
 
     def entries(self, record: Record, now: bytes) -> Entries:
-        """The entries that are due: that of the request unless it is written, and that of its response or error."""
-        ended = record.response is not None or record.error is not None
+        """The entry of the request, unless it is already written, and that of its response or error, if it has one."""
+        ended = record.ended
         if record.asked is not None:
             frame, request = (record.texts and record.texts.get(self)) or (None, b"")
             return b"", self._response(record, now, frame, request) if ended else b""
@@ -258,11 +258,11 @@ class Formatter:
     def _headers(self, record: Record) -> dict[str, list[str]]:
         given = record.incoming.headers
         found = {}
-        for name in (wanted := record.headers):
+        for name, hashed in record.headers.items():
             if name in given:
                 values = given.getall(name) if hasattr(given, "getall") else [given[name]]
                 # Headers are hashed even if the device has ``log_raw``.
-                found[name] = list(map(self.hash, values)) if wanted[name] else values
+                found[name] = list(map(self.hash, values)) if hashed else values
         return found
 
     # The response

@@ -1,7 +1,7 @@
-"""Keeps a busy log from filling the system's cache of files.
+"""Keeps a busy log from filling the page cache.
 
-Old entries are rarely read, and would displace what is. In a virtual machine, memory that was free must also be fetched
-from the host first, which makes writing an entry take three times as long.
+Old entries are rarely read, and would displace files that are in use. A virtual machine must also fetch unused memory
+from its host first, which makes writing an entry take three times as long.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from threading import Thread
 from typing import Final
 
 KEPT: Final = 16 << 20
-"""So many bytes at the end of a log stay in the cache, for programs that follow it."""
+"""This number of bytes at the end of a log stays in the cache, for programs that follow the log."""
 
 
 def trim(log: str) -> None:
@@ -23,7 +23,7 @@ def trim(log: str) -> None:
 
 
 def _drop(log: str) -> None:
-    """The system drops only what is on the disk, and begins to save the rest. So each part is named several times."""
+    """The kernel drops only pages that are on the disk, and starts to write the others. So the ranges overlap."""
     with suppress(OSError), open(os.open(log, os.O_WRONLY | os.O_NONBLOCK), "ab", buffering=0) as file:
         if sys.platform == "linux" and (end := file.tell() - KEPT) > 0:
             start = max(0, end - 3 * KEPT)

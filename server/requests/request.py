@@ -157,7 +157,8 @@ class CoreRequest(Request):
         return self.acl
 
 
-_ID, _IDS = "xxxxxxxx-xxxx-4xxx-axxx-xxxxxxxxxxxx ", 256
+_PATTERN = "xxxxxxxx-xxxx-4xxx-axxx-xxxxxxxxxxxx "  # x is a random digit, and the space separates the ids
+_AT_ONCE = 256
 _unused_ids: list[str] = []
 
 
@@ -165,9 +166,9 @@ def new_request_id() -> str:
     """A random UUID (RFC 9562, version 4). Many are made at once, because each call to the system lets other threads
     take the interpreter."""
     if not _unused_ids:
-        digits = bytearray(os.urandom(len(_ID) * _IDS // 2).hex(), "ascii")
-        for place, character in enumerate(_ID):
+        digits = bytearray(os.urandom(len(_PATTERN) * _AT_ONCE // 2).hex(), "ascii")
+        for place, character in enumerate(_PATTERN):
             if character != "x":
-                digits[place :: len(_ID)] = character.encode() * _IDS
+                digits[place :: len(_PATTERN)] = character.encode() * _AT_ONCE
         _unused_ids.extend(digits.decode().split())
     return _unused_ids.pop()
