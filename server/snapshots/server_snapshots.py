@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from functools import cached_property
 from pathlib import Path
@@ -227,9 +228,19 @@ class _Copy:
 
 async def _sent(copy: _Copy, meta: dict[str, Any], seal: Callable[[bytes], bytes]) -> AsyncGenerator[bytes, None]:
     parts = pieces(copy.reader, meta, seal)
+    in_use = threading.Lock()  # after a cancellation, a thread may still be reading
+
+    def next_part() -> bytes:
+        with in_use:
+            return next(parts, b"")
+
+    def close() -> None:
+        with in_use:
+            parts.close()
+            copy.close()
+
     try:
-        while part := await asyncio.to_thread(next, parts, b""):
+        while part := await asyncio.to_thread(next_part):
             yield part
     finally:
-        parts.close()
-        asyncio.get_running_loop().run_in_executor(None, copy.close)
+        asyncio.get_running_loop().run_in_executor(None, close)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import threading
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -436,3 +437,26 @@ async def test_into_a_bucket(server: Server) -> None:
         told = await status(server)
         assert "HTTP 403: SignatureDoesNotMatch" in told["last_snapshot_error"]
         assert "wrong" not in told["last_snapshot_error"]
+
+
+async def test_the_server_can_be_sealed_while_a_snapshot_is_being_read(server: Server, tmp_path: Path, monkeypatch):
+    reading, go_on, closed = threading.Event(), threading.Event(), threading.Event()
+
+    def slow_pieces(*_: Any) -> Iterator[bytes]:
+        try:
+            reading.set()
+            go_on.wait(60)
+            yield b"piece"
+        finally:
+            closed.set()
+
+    monkeypatch.setattr("caveau.server.snapshots.server_snapshots.pieces", slow_pieces)
+    await configure(server, **local(tmp_path / "out"))
+    assert await asyncio.to_thread(reading.wait, 30)
+    try:
+        async with asyncio.timeout(30):
+            await server.core.seal.seal()
+    finally:
+        go_on.set()
+    assert server.core.sealed
+    assert await asyncio.to_thread(closed.wait, 30)
