@@ -53,21 +53,8 @@ def pytest_collection_finish() -> None:
     gc.enable()
 
 
-TURNS = 10
-
-
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--turn", type=int, help="a number that decides which tenth of the tests marked slow runs")
     parser.getgroup("processes")._addoption("-n", type=int, default=1, dest="processes", help="how many run the tests")
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    turn = config.getoption("turn")
-    if turn is not None:
-        slow = [item for item in items if _is_slow(item)]
-        left_out = {item for number, item in enumerate(slow) if (number - turn) % TURNS}
-        config.hook.pytest_deselected(items=list(left_out))
-        items[:] = [item for item in items if item not in left_out]
 
 
 def _is_slow(item: pytest.Item) -> bool:
