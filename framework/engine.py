@@ -153,6 +153,7 @@ class Engine:
     """Base class of secrets engines and auth methods."""
 
     routes: ClassVar[tuple[Route, ...]] = ()
+    path_fields: ClassVar[frozenset[str]] = frozenset()  # names of the ``path_field`` of all routes
     lease_kinds: ClassVar[Mapping[str, LeaseKind]] = {}
     help: ClassVar[str] = ""  # path-help for the mount itself
     client_certificates: ClassVar[bool] = False
@@ -262,6 +263,7 @@ class Engine:
         _refuse_twins(cls, routes)
         routes.sort(key=lambda r: r.specificity)
         cls.routes = tuple(routes)
+        cls.path_fields = frozenset(spec.key for route in routes if (spec := route.path_field))
         cls._matches = {}
         cls._index = _indexed(routes)
 

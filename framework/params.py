@@ -53,6 +53,8 @@ class Field:
     # the JSON type that it has in answers, if that does not follow from ``wire``; any: several, null: it is in none
     answered: str = ""
     to_allow_all: Any = None  # the value of a limit that allows everything, if that is not its default
+    # with ``path``, for the optional end of a path: a value in the body is appended to the path before authorization
+    completes_path: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, TypeVar
 
-from .params import Params
+from .params import Params, Spec
 from .records import dataclass
 
 Loss = Literal["nothing", "details", "data"]
@@ -93,6 +93,12 @@ class Route(Declaration):
         declared = {name: getattr(declaration, name) for name in Declaration.__slots__}
         ignores_case = any(params.specs[name].wire.ignores_case for name in captures(declaration.template))
         return cls(**declared, handler=handler, params=params, doc=doc, ignores_case=ignores_case)
+
+    @property
+    def path_field(self) -> Spec | None:
+        """The parameter at the optional end of the path, if clients can also send it in the body."""
+        names = captures(self.template) if self.template.endswith("}]") else ()
+        return spec if names and (spec := self.params.specs[names[-1]]).field.completes_path else None
 
     @property
     def summary(self) -> str:

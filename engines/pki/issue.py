@@ -43,7 +43,12 @@ class Sign(Leaf):
 
 class Verbatim(Sign, SignatureFields, UsageFields):
     role: Annotated[
-        str, Field("Name of a role. Its lifetimes and issuer apply, but not its limits on names and keys.", path=True)
+        str,
+        Field(
+            "Name of a role. Its lifetimes and issuer apply, but not its limits on names and keys.",
+            path=True,
+            completes_path=True,
+        ),
     ] = ""
     key_usage: Annotated[list[str], Field("Key usages, if the signing request has none.")] = field(
         default_factory=lambda: list(KEY_USAGE)

@@ -61,6 +61,7 @@ from .authorization import (
 )
 from .call import WRITES, Call
 from .help import help_for, is_public
+from .path_fields import complete_path
 from .refusals import for_holders_of_shares
 from .transactions import commit
 
@@ -154,6 +155,8 @@ class Pipeline:
     async def _on_route(self, tenant: Tenant, incoming: Incoming) -> Response:
         """Find the mount and its route, and execute the request there."""
         incoming, found = _matched(tenant, incoming)
+        if found is not None and found[0].engine.path_fields:
+            incoming, found = complete_path(incoming, *found)
         if self._core.quotas.limits_rates and (incoming.within is None or incoming.within.after_commit is not None):
             # A search would otherwise use up the limit of its caller: it requests all that it shows.
             await admit(self._core.quotas, tenant, incoming)

@@ -35,7 +35,9 @@ class NamespaceParams(NamespacePath):
 
 
 class LockParams(Params):
-    path: Annotated[str, Field("Path of the namespace, relative to that of the request.", path=True)] = ""
+    path: Annotated[
+        str, Field("Path of the namespace, relative to that of the request.", path=True, completes_path=True)
+    ] = ""
 
 
 class UnlockParams(LockParams):

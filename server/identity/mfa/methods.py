@@ -26,7 +26,7 @@ class MethodId(Params):
 
 
 class MethodPath(Params):
-    method_id: Annotated[str, Field("Id of the method.", path=True)] = ""
+    method_id: Annotated[str, Field("Id of the method.", path=True, completes_path=True)] = ""
 
 
 class MethodParams(MethodPath):

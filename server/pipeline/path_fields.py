@@ -1,0 +1,50 @@
+"""Moves a request field that names the optional end of a path into the path.
+
+``POST pki/sign-verbatim`` with ``role=web`` means ``POST pki/sign-verbatim/web``. If the handler read the field from
+the body, policies, quotas and the audit log would see the wrong path. If the field were ignored, the request would
+apply to more than its sender intended. Routes opt in with ``Field(path=True, completes_path=True)``.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
+from ..mounts.mounts import Mount
+from ..requests.request import Incoming
+
+
+def complete_path(incoming: Incoming, mount: Mount, path: str) -> tuple[Incoming, tuple[Mount, str]]:
+    """Return the request with its full path, and that path relative to the mount. Raises InvalidRequest if the value
+    of the field is not valid in the path."""
+    engine = mount.engine
+    if engine.path_fields.isdisjoint(incoming.data):
+        return incoming, (mount, path)
+    try:
+        route, captures = engine.match(incoming.op, path)
+    except (UnsupportedPath, UnsupportedOperation):
+        return incoming, (mount, path)  # the pipeline reports this, after it has checked the token
+    spec = route.path_field
+    if spec is None or spec.name in captures or spec.key not in incoming.data:
+        return incoming, (mount, path)
+    value = spec.parse(spec.key, incoming.data[spec.key]).strip("/")
+    if not value:
+        return incoming, (mount, path)
+    full_path = f"{path}/{value}"
+    # The value must not select another route, as method_id=generate would, or contain relative segments.
+    try:
+        full_route, full_captures = engine.match(incoming.op, full_path)
+    except (UnsupportedPath, UnsupportedOperation):
+        full_route, full_captures = None, {}
+    if (
+        full_route is not route
+        or full_captures != {**captures, spec.name: value}
+        or not value.isprintable()
+        or not {"", ".", ".."}.isdisjoint(value.split("/"))
+    ):
+        raise InvalidRequest(f"invalid {spec.key}: it must be valid as the end of the request path")
+    data = {key: each for key, each in incoming.data.items() if key != spec.key}
+    incoming = replace(incoming, path=f"{incoming.path}/{value}", data=data)
+    if incoming.outcome.audit is not None:
+        incoming.outcome.audit.incoming = incoming
+    return incoming, (mount, full_path)
