@@ -25,6 +25,13 @@ mount -t devpts devpts "$root/dev/pts"
 mount -t tmpfs -o mode=755 tmpfs "$root/run"
 mount -t tmpfs -o mode=1777 tmpfs "$root/tmp"
 
+# The overlay does not show a clone that is below /tmp, or on another file system.
+clone=$(realpath "$(dirname "$0")/../../..")
+if [ ! -e "$root$clone/pyproject.toml" ]; then
+    mkdir -p "$root$clone"
+    mount --bind -o ro "$clone" "$root$clone"
+fi
+
 # Its network leads nowhere.
 ip link set lo up
 ip link add lan type veth peer name outside

@@ -12,13 +12,14 @@ from typing import Self
 
 BOOT = Path(__file__).with_name("boot.sh")
 TOOLS = ("unshare", "nsenter", "ip", "systemctl", "useradd")
+_REMOVED_AT_BOOT = ("/etc/systemd/system", "/etc/caveau", "/var/lib/caveau")
 SECONDS = 280  # a little less than the limit of a test, so that the error names the command that hangs
 
 
 def missing() -> str:
     """Why there can be no such machine here; empty if there can."""
     if os.geteuid():
-        return "needs root"
+        return "needs root, to boot systemd in namespaces"
     return ", ".join(f"{tool} is not installed" for tool in TOOLS if not shutil.which(tool))
 
 
@@ -58,6 +59,13 @@ class Machine:
         there = self._folder / "upper" / path
         there.parent.mkdir(parents=True, exist_ok=True)
         subprocess.run(["cp", "--archive", "--link", other._folder / "upper" / path, there], check=True)
+
+    def created(self, pattern: str) -> set[str]:
+        """Return the paths with such a name that exist on this machine because it has created them itself."""
+        upper = self._folder / "upper"
+        # The overlay records a deleted file as a character device, and copies the directories above a changed one.
+        paths = {f"/{path.relative_to(upper)}" for path in upper.rglob(pattern) if not path.is_char_device()}
+        return {path for path in paths if path.startswith(_REMOVED_AT_BOOT) or not os.path.lexists(path)}
 
     def cut_power(self) -> None:
         """Without a warning to any process."""

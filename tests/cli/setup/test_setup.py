@@ -126,12 +126,13 @@ def test_undo_keeps_the_data_until_it_is_told_otherwise(machine):
     """The last test of this machine."""
     machine.run("/usr/local/bin/caveau", "setup", "-undo", "-yes")
     assert machine.run("systemctl", "is-active", "caveau", check=False) == "inactive\n"
-    files = ["find", "/etc", "/opt", "/usr/local", "/var/lib", "/var/log", "/home", "-xdev", "-name", "*caveau*"]
-    assert set(machine.run(*files).split()) >= {"/etc/caveau", "/etc/caveau/caveau.hcl", "/var/lib/caveau"}
+    assert machine.created("*caveau*") >= {"/etc/caveau", "/etc/caveau/caveau.hcl", "/var/lib/caveau"}
     machine.run("test", "-s", "/etc/caveau/unseal.key", "-a", "-s", "/var/lib/caveau/data/node-id")
 
     machine.run(CAVEAU, "setup", "-undo", "-delete-data", "-yes")
-    assert machine.run(*files) == ""
+    places = ("/etc/", "/opt/", "/usr/local/", "/var/lib/", "/var/log/", "/home/")
+    left = [path for path in machine.created("*caveau*") if path.startswith(places)]
+    assert [path for path in left if not path.startswith(sys.prefix)] == []  # there, Python caches compiled modules
     assert machine.run("id", "caveau", check=False) == ""
 
 
