@@ -37,9 +37,9 @@ _NEEDED = ("ip", "unshare", "nsenter", "setpriv", "mount")
 def missing() -> str:
     """Why this machine cannot do it; empty if it can."""
     if os.geteuid():
-        return "only root makes namespaces"
+        return "needs root, to create network namespaces"
     if absent := [name for name in _NEEDED if shutil.which(name) is None]:
-        return f"there is no {', '.join(absent)}"
+        return ", ".join(f"{name} is not installed" for name in absent)
     probe = f"caveau-probe-{os.getpid()}"
     if subprocess.run(["ip", "netns", "add", probe], capture_output=True).returncode:
         return "network namespaces cannot be made"

@@ -74,9 +74,8 @@ class Cluster:
 @contextlib.contextmanager
 def kube_apiserver() -> Iterator[Cluster]:
     """Raises FileNotFoundError if one of the programs is not installed."""
-    for program in _PROGRAMS:
-        if shutil.which(program) is None:
-            raise FileNotFoundError(f"{program} is not installed (conda-forge's packages kubernetes-server and etcd)")
+    if missing := [program for program in _PROGRAMS if shutil.which(program) is None]:
+        raise FileNotFoundError(", ".join(f"{program} is not installed" for program in missing))
     with tempfile.TemporaryDirectory(prefix="caveau-kubernetes-") as name, contextlib.ExitStack() as stack:
         home, store, port = Path(name), free_port(), free_port()
         pair, account_key = Authority(home).issue("server"), home / "accounts.key"

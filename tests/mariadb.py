@@ -53,7 +53,7 @@ def mariadb() -> Iterator[MariaDb]:
     is_mysql = bool(program) and Path(program).resolve().name == "mysqld"  # which is a link in MariaDB's package
     install = program if is_mysql else shutil.which("mariadb-install-db")
     if not program or not install or not shutil.which("my_print_defaults"):  # which the second package has
-        raise FileNotFoundError("MariaDB is not installed (apt-get install mariadb-server-core mariadb-client-core)")
+        raise FileNotFoundError("mariadb-install-db is not installed, or my_print_defaults is not installed")
     with tempfile.TemporaryDirectory(prefix="caveau-mariadb-") as name:
         home, server = Path(name), MariaDb(free_port(), Authority(Path(name)), is_mysql)
         own = server.authority.issue("server")

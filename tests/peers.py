@@ -22,6 +22,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from caveau.tests.forked import Forked
+from caveau.tests.tools import require
 
 START_SECONDS = 240  # only a server that hangs: one that ends is noticed at once
 
@@ -238,6 +239,7 @@ def caveau_server(*extra_args: str, program: Sequence[str] = CAVEAU) -> contextl
 @contextlib.contextmanager
 def vault_server(*extra_args: str) -> Iterator[Server]:
     """``vault server -dev`` with the root token ``root``."""
+    require(VAULT)
     with _home() as home:
         path = home / "open.hcl"
         path.write_text(_OPEN_TO_KEY_SHARES)
@@ -247,6 +249,7 @@ def vault_server(*extra_args: str) -> Iterator[Server]:
 
 def vault_server_sealed() -> contextlib.AbstractContextManager[Server]:
     """A Vault that nobody has initialised yet."""
+    require(VAULT)
     return _from_config([VAULT], VAULT_CONFIG)
 
 

@@ -111,7 +111,7 @@ def cluster(place: str | None = None) -> Iterator[Cluster]:
     """A server that runs; its files are in a new folder in ``place``. Raises FileNotFoundError without PostgreSQL."""
     binaries = programs()
     if binaries is None:
-        raise FileNotFoundError("PostgreSQL is not installed (apt-get install postgresql)")
+        raise FileNotFoundError("postgres is not installed")
     directory = Path(tempfile.mkdtemp(prefix="caveau-postgresql-", dir=place))
     try:
         one = Cluster(binaries, directory)

@@ -66,7 +66,7 @@ def rabbitmq_node() -> Iterator[RabbitMq]:
     """A node that runs. Raises FileNotFoundError without RabbitMQ."""
     epmd, program = shutil.which("epmd"), _program()
     if not epmd or not program.exists():
-        raise FileNotFoundError("RabbitMQ is not installed (apt-get install rabbitmq-server)")
+        raise FileNotFoundError("rabbitmq-server is not installed")
     with tempfile.TemporaryDirectory(prefix="caveau-rabbitmq-") as name, contextlib.ExitStack() as stack:
         home, api, internal = Path(name), free_port(), free_port()
         (home / "enabled_plugins").write_text("[rabbitmq_management].")

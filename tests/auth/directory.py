@@ -236,7 +236,7 @@ def _pems(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> tup
 def directory(home: Path) -> Iterator[Directory]:
     """Raises FileNotFoundError without ``slapd``."""
     if SLAPD is None:
-        raise FileNotFoundError("there is no slapd")
+        raise FileNotFoundError("slapd is not installed")
     authority = _certified("house")
     ca, (certificate, key) = _pems(*authority)[0], _pems(*_certified("server", authority))
     for name, text in (("ca.pem", ca), ("server.pem", certificate), ("server-key.pem", key), ("entries.ldif", ENTRIES),

@@ -97,7 +97,7 @@ def radius_server(home: Path, *, signed: bool = True) -> Iterator[int]:
     """Yields its port. ``signed``: refuse requests without a Message-Authenticator. Raises FileNotFoundError without
     FreeRADIUS."""
     if FREERADIUS is None:
-        raise FileNotFoundError("there is no freeradius")
+        raise FileNotFoundError("freeradius is not installed")
     port = free_port()
     (home / "radiusd.conf").write_text(
         CONFIG.format(home=home, secret=SECRET, port=port, signed="yes" if signed else "no")

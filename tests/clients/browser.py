@@ -166,8 +166,10 @@ def browser(**preferences: str) -> Iterator[Browser]:
     ``preferences`` are its arguments, such as ``window_size="400,800"``.
     """
     driver = shutil.which("chromedriver")
-    if driver is None or not _PROGRAM.exists():
-        raise FileNotFoundError("needs chromium-headless-shell and chromium-driver")
+    if not _PROGRAM.exists():
+        raise FileNotFoundError("chromium-headless-shell is not installed")
+    if driver is None:
+        raise FileNotFoundError("chromedriver is not installed")
     with _home() as name, contextlib.ExitStack() as stack:
         home, port, debugger = Path(name), free_port(), free_port()
         arguments = [

@@ -26,6 +26,7 @@ from ..peers import (
     vault_server,
     vault_server_sealed,
 )
+from ..tools import require, require_for_script
 from .browser import Browser, browser
 from .transit_exchange import HEAD
 
@@ -86,6 +87,7 @@ def environment(tmp_path: Path) -> dict[str, str]:
 
 def run(script: str, home: Path, environment: dict[str, str], *before: str) -> str:
     """Run a script, which ends at the first error, and return what it prints."""
+    require_for_script(script)
     done = subprocess.run(
         [*before, "bash", "-c", f"set -e -o pipefail\n{script}"],
         cwd=home, env=environment, text=True, capture_output=True, check=False,
@@ -111,12 +113,10 @@ def page_sources(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def installed(project: Path, folder: Path) -> Path:
     """Copy a project for Node.js to a folder, and install its packages there."""
-    npm = shutil.which("npm")
-    if npm is None or shutil.which("node") is None:
-        pytest.skip("needs Node.js and npm")
+    require("node", "npm")
     shutil.copytree(project, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
     done = subprocess.run(
-        [npm, "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"],
+        ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"],
         cwd=folder, capture_output=True, text=True,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr

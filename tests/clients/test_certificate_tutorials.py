@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from caveau.tests.tools import require
 
 from ..peers import caveau_server
 from .conftest import run
@@ -123,8 +123,9 @@ curl -sf --retry 100 --retry-delay 1 --retry-connrefused $VAULT_ADDR/v1/sys/heal
 
 def test_caddy_gets_its_certificate(tmp_path: Path, environment: dict[str, str]) -> None:
     apart = ("unshare", "--mount", "--net")
-    if not shutil.which("caddy") or subprocess.run([*apart, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("needs caddy, and rights to make network namespaces")
+    require("caddy", "ip")
+    if subprocess.run([*apart, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("needs root, to create network namespaces")
     (tmp_path / "Caddyfile").write_text("""
         {
             acme_ca http://10.1.1.100:8200/v1/pki_int/acme/directory

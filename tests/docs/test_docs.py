@@ -8,7 +8,6 @@ from __future__ import annotations
 import ast
 import os
 import re
-import shutil
 from functools import cache
 from pathlib import Path
 
@@ -20,10 +19,10 @@ from caveau.tests.differential.sweep import ABSENT
 from caveau.tests.docs.page import Shell, run
 from caveau.tests.docs.settings import BLOCKS, table, texts
 from caveau.tests.peers import free_port
+from caveau.tests.tools import require_for_script
 
 ROOT = Path(caveau.__file__).parent
 PAGES = sorted((ROOT / "docs").glob("*.md"))
-TOOLS = ("age-keygen", "curl", "jq", "ldapadd", "openssl", "psql", "sops", "sqlite3", "ssh-keygen")
 DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
 BUILDS = ("vault-plugins",)  # pages that compile programs, which takes minutes
@@ -47,9 +46,7 @@ def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
             r"^\. (.+)$", lambda found: functions.with_name(found[1]).read_text(), functions.read_text(), flags=re.M
         )
         text = f"<!-- run: {others} -->\n{text}"
-    missing = [tool for tool in TOOLS if f"{tool} " in text and not shutil.which(tool)]
-    if missing:
-        pytest.skip(f"the page's commands need: {', '.join(missing)}")
+    require_for_script(text)
     ports = {port: free_port() for port in dict.fromkeys(re.findall(r"\.[01]:(82\d\d|8500|4646)", text))}
     places = {f"{host}:{p}": f"127.0.0.1:{here}" for p, here in ports.items() for host in ("127.0.0.1", "0.0.0.0")}
     places |= {f"localhost:{port}": f"localhost:{here}" for port, here in ports.items()}

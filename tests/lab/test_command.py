@@ -12,6 +12,7 @@ import sys
 import pytest
 from caveau.cli.main import main
 from caveau.tests.cli.stub import Answer, serving
+from caveau.tests.tools import require
 from caveau.tests.waiting import until
 
 TIMES = {"queue": 0.0001, "write": 0.0, "fsync": 0.001, "quorum": 0.004, "apply": 0.0, "total": 0.0051}
@@ -173,6 +174,7 @@ def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="paused processes end with their parent only on Linux")
 def test_no_node_is_left_when_the_lab_is_killed(failover, tmp_path):
+    require("ps")
     failover.write_text("nodes = 1\nat 0s: pause n1\nat 60s: end\n")
     command = [sys.executable, "-m", "caveau", "lab", f"-disk={tmp_path}", str(failover)]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as lab:

@@ -30,7 +30,7 @@ pytestmark = [
     pytest.mark.long,  # to build the plugins takes minutes
     pytest.mark.peer,
     pytest.mark.timeout(1800),
-    pytest.mark.skipif(not Path(VAULT).exists(), reason=f"there is no Vault at {VAULT}"),
+    pytest.mark.skipif(not Path(VAULT).exists(), reason="vault is not installed"),
     pytest.mark.skipif(not shutil.which("go"), reason="go is not installed"),
 ]
 

@@ -19,7 +19,7 @@ from ..conftest import Runner
 pytestmark = [
     pytest.mark.peer,
     pytest.mark.slow,
-    pytest.mark.skipif(not Path(VAULT).exists(), reason=f"there is no Vault at {VAULT}"),
+    pytest.mark.skipif(not Path(VAULT).exists(), reason="vault is not installed"),
 ]
 
 LISTENER = """

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from caveau.tests.peers import caveau_server, clean_environment
+from caveau.tests.tools import require_for_script
 
 PROGRAM = Path(sys.executable).parent / "caveau"
 CONNECT = """
@@ -37,6 +38,7 @@ def shell(postgresql, tmp_path):
         address = f"-h 127.0.0.1 -p {postgresql.port} -d postgres -XAt"
 
         def run(script: str) -> str:
+            require_for_script(script)
             text = f"set -e\nlogin() {{ PGPASSWORD=$2 psql {address} -U \"$1\" -c 'SELECT 1'; }}\n{script}"
             done = subprocess.run(["bash", "-c", text], cwd=tmp_path, env=environment, text=True, capture_output=True)
             assert not done.returncode, done.stdout + done.stderr

@@ -62,8 +62,10 @@ class Domain:
 @contextlib.contextmanager
 def domain(home: Path) -> Iterator[Domain]:
     """Raises FileNotFoundError without Samba, or without root's rights."""
-    if os.geteuid() or not (samba := shutil.which("samba")):
-        raise FileNotFoundError("there is no samba, or not the right to use its ports")
+    if os.geteuid():
+        raise FileNotFoundError("needs root, to listen on Samba's ports")
+    if not (samba := shutil.which("samba")):
+        raise FileNotFoundError("samba is not installed")
     address = f"127.{random.randrange(32, 250)}.{random.randrange(250)}.{random.randrange(1, 250)}"
     for name, text in certificates(address).items():
         (home / name).write_text(text)

@@ -15,7 +15,7 @@ import pytest
 SSHD = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
 USER = getpass.getuser()
 
-pytestmark = pytest.mark.skipif(not (SSHD and shutil.which("ssh")), reason="needs openssh-server")
+pytestmark = pytest.mark.skipif(not (SSHD and shutil.which("ssh")), reason="sshd is not installed")
 
 
 def run(*command) -> tuple[int, str]:

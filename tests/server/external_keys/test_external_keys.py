@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import shutil
 import subprocess
 
 import pkcs11
@@ -12,6 +11,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals import cloudhsm
+from caveau.tests.tools import require
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -26,8 +26,7 @@ HSM = {"plugin": "pkcs11", "lib": "softhsm", "token_label": "keys", "pin": PIN}
 @pytest.fixture(scope="module")
 def module(tmp_path_factory):
     """The path of a library whose token has an EC, an RSA and an AES key."""
-    if shutil.which("softhsm2-util") is None:
-        pytest.skip("there is no SoftHSM: apt-get install softhsm2")
+    require("softhsm2-util")
     home = tmp_path_factory.mktemp("softhsm")
     (home / "softhsm2.conf").write_text(f"directories.tokendir = {home}\n")
     with pytest.MonkeyPatch.context() as patch:

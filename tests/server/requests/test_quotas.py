@@ -294,6 +294,7 @@ async def test_namespaces_are_limited(server):
     assert not server.core.quotas.limits_rates
 
 
+@pytest.mark.advisory("HCSEC-2025-31", "CVE-2025-12044")
 async def test_requests_count_that_are_answered_before_they_reach_an_engine(server):
     await server.call("update", f"{RATE}/q", {"rate": 1, "interval": 10})
     async with serving(server, unauthenticated_metrics_access=True) as client:
@@ -305,6 +306,7 @@ async def test_requests_count_that_are_answered_before_they_reach_an_engine(serv
             server.clock.advance(10)
 
 
+@pytest.mark.advisory("HCSEC-2025-31", "CVE-2025-12044")
 async def test_no_large_body_is_received_from_clients_that_have_exceeded_their_limit(server):
     await server.call("update", f"{RATE}/q", {"rate": 1, "path": "kv-v1", "interval": 10})
     async with serving(server) as client:

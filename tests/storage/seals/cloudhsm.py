@@ -15,7 +15,7 @@ def build(folder: Path) -> str:
     """Return the path of the module. Skips the test without a compiler."""
     compiler = shutil.which("cc")
     if compiler is None:
-        pytest.skip("there is no C compiler")
+        pytest.skip("cc is not installed")
     module, source = folder / "cloudhsm.so", Path(__file__).with_suffix(".c")
     command = [compiler, "-shared", "-fPIC", f'-DSOFTHSM="{SOFTHSM}"', "-o", module, source, "-ldl"]
     subprocess.run(command, check=True, capture_output=True)

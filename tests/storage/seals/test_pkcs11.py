@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,6 +11,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.pkcs11 import Pkcs11Seal
+from caveau.tests.tools import require
 
 from . import cloudhsm as cloudhsm_module
 from .conformance import ROOT, Conformance, seal
@@ -23,8 +23,7 @@ PIN = "73519"
 
 @pytest.fixture(scope="session")
 def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
-    if shutil.which("softhsm2-util") is None:
-        pytest.skip("there is no SoftHSM: apt-get install softhsm2")
+    require("softhsm2-util")
     home: Path = tmp_path_factory.mktemp("softhsm")
     (home / "softhsm2.conf").write_text(f"directories.tokendir = {home}\n")
     with pytest.MonkeyPatch.context() as patch:

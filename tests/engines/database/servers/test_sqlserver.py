@@ -20,9 +20,15 @@ from caveau.tests.engines.database.conformance import ConformanceWithStatements
 from caveau.tests.peers import NOWHERE
 from caveau.tests.server.conftest import Authority
 from caveau.tests.server.harness import Server
+from caveau.tests.tools import require
 
 MANUAL = (Path(caveau.__file__).parent / "docs" / "databases.md").read_text()
 CREATE = re.search(r'roles/mssql [^"]*"(.*?)"', MANUAL, re.DOTALL)[1]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _libraries_of_the_driver():
+    require("libltdl.so.7", "libgssapi_krb5.so.2")
 
 
 @pytest.fixture
