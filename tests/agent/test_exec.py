@@ -145,6 +145,24 @@ def test_a_program_that_does_not_exist_ends_the_agent(caveau: Server, home: Home
         assert agent.ended.get(timeout=120) == 1
 
 
+@pytest.mark.advisory("GHSA-444v-8vxr-p36h")
+def test_an_agent_that_fails_on_a_deleted_secret_prints_no_other_secret(
+    caveau: Server, home: Home, caplog, capfd
+) -> None:
+    caplog.set_level(1, "caveau.agent")
+    other = 'env_template "OTHER" { contents = "{{ with secret \\"secret/data/other\\" }}{{ .Data.data.x }}{{ end }}" }'
+    text = config(caveau, home, program(home, PROGRAM)).replace('"100ms"', '"100ms"\n exit_on_retry_failure = true')
+    text = text.replace("vault {", "vault {\n retry { num_retries = -1 }\n")
+    caveau.seed({"secret/app": {"password": "hunter2"}, "secret/other": {"x": "y"}})
+    with home.agent(text + other) as agent:
+        until(lambda: home.read("begun") == "hunter2\n")
+        caveau.write("secret/delete/other", {"versions": [1]})
+        assert agent.ended.get(timeout=120) == 1
+    output = str([vars(record) for record in caplog.records]) + "".join(capfd.readouterr())
+    assert "secret/data/other" in output
+    assert "hunter2" not in output
+
+
 def test_sigterm_ends_the_program_too(caveau: Server, home: Home) -> None:
     text = config(caveau, home, '"echo $$ >$HOME/pid; exec sleep 60"')
     home.write("agent.hcl", text.replace("$HOME", str(home.folder)))

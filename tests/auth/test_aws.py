@@ -229,6 +229,7 @@ async def test_aliases_and_metadata_are_configurable(server, amazon):
             await server.call("update", AT + "config/identity", wrong)
 
 
+@pytest.mark.advisory("HCSEC-2025-30", "CVE-2025-11621", "CVE-2025-59048")
 async def test_a_new_user_of_the_same_name_is_another(server, amazon):
     old = await asyncio.to_thread(amazon.user, "joe")
     arn = f"arn:aws:iam::{ACCOUNT}:user/joe"
@@ -252,6 +253,7 @@ async def test_a_new_user_of_the_same_name_is_another(server, amazon):
         await role(server, "r", bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:user/nobody")
 
 
+@pytest.mark.advisory("HCSEC-2025-30", "CVE-2025-11621", "CVE-2025-59048")
 async def test_another_account_is_asked_with_its_role(server, amazon):
     arn = "arn:aws:iam::999999999999:role/web"
     with pytest.raises(InvalidRequest, match="set config/sts/999999999999"):

@@ -140,6 +140,7 @@ async def test_groups(server, microsoft):
             await login(server, microsoft.token(**groups))
 
 
+@pytest.mark.advisory("HCSEC-2025-07", "CVE-2025-3879")
 @pytest.mark.parametrize(("settings", "principal", "machine", "problem"), [
     ({"bound_resource_groups": "Shop"}, "oid-1", {"vm_name": "web-1"}, ""),
     ({"bound_resource_groups": "shop"}, "oid-2", {"vm_name": "web-1"}, ""),

@@ -41,7 +41,7 @@ class Identity:
 
     def __init__(
         self, name, issuer=None, *, ca=False, depth=None, units=(), organization="", names=(), extensions=(),
-        critical=(), hours=24, key=None,
+        critical=(), hours=24, key=None, serial=None,
     ) -> None:  # fmt: skip
         self.key = key or ec.generate_private_key(ec.SECP256R1())
         attributes = [x509.NameAttribute(NameOID.COMMON_NAME, each) for each in name.split("/")]
@@ -52,7 +52,7 @@ class Identity:
         signer = issuer or self
         builder = (
             x509.CertificateBuilder().subject_name(self.name).issuer_name(signer.name)
-            .public_key(self.key.public_key()).serial_number(x509.random_serial_number())
+            .public_key(self.key.public_key()).serial_number(serial or x509.random_serial_number())
             .not_valid_before(NOW - 30 * HOUR).not_valid_after(NOW + hours * HOUR)
             .add_extension(x509.BasicConstraints(ca, depth), critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(self.key.public_key()), critical=False)
@@ -333,6 +333,29 @@ async def test_a_client_whose_entry_has_its_whole_chain_lets_no_others_in(server
     await login(server)
     with pytest.raises(InvalidRequest, match="invalid certificate"):
         await login(server, Identity("other", CA))
+
+
+@pytest.mark.advisory("HCSEC-2024-05", "CVE-2024-2048")
+async def test_a_trusted_leaf_is_not_recognized_by_its_serial_number_and_key_identifier(server):
+    key_identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(CA.key.public_key())
+    trusted = Identity("web", CA, extensions=[key_identifier])
+    await server.call("update", AT + "certs/web", {"certificate": trusted.pem})
+    await login(server, trusted)
+    forged = Identity(
+        "web", Identity("house", ca=True), extensions=[key_identifier], serial=trusted.certificate.serial_number
+    )
+    with pytest.raises(InvalidRequest, match="invalid certificate"):
+        await login(server, forged)
+
+
+@pytest.mark.advisory("HCSEC-2025-18", "CVE-2025-6037")
+async def test_the_key_of_a_trusted_leaf_does_not_log_in_under_another_name(server):
+    await server.call("update", AT + "certs/web", {"certificate": WEB.pem})
+    await login(server)
+    same_key = Identity("admin", Identity("house", ca=True), key=WEB.key, serial=WEB.certificate.serial_number)
+    for sent in ([same_key], [Identity("admin", WEB)], [Identity("admin", WEB), WEB]):
+        with pytest.raises(InvalidRequest, match="invalid certificate"):
+            await login(server, *sent)
 
 
 async def test_metadata_from_extensions(server):
@@ -662,6 +685,7 @@ def several_answers(signer, *who) -> bytes:
         return (place / "answer").read_bytes()
 
 
+@pytest.mark.advisory("HCSEC-2024-07", "CVE-2024-2660")
 async def test_ocsp_says_revoked(server, places):
     await server.call("update", AT + "certs/web", {
         "ocsp_enabled": True, "ocsp_servers_override": list(places[1:]), "ocsp_query_all_servers": True,
@@ -670,6 +694,28 @@ async def test_ocsp_says_revoked(server, places):
         await login(server)
 
 
+@pytest.fixture(params=["other serial number", "foreign signer", "signed by the client"])
+def forged_ocsp(request):
+    """The URL of an OCSP server whose response has the status "good", but proves nothing about WEB."""
+    subject = Identity("web", CA) if request.param == "other serial number" else WEB
+    signer = {"other serial number": CA, "foreign signer": OTHER, "signed by the client": WEB}[request.param]
+    builder = ocsp.OCSPResponseBuilder().add_response(
+        subject.certificate, CA.certificate, hashes.SHA1(), ocsp.OCSPCertStatus.GOOD, NOW - HOUR, NOW + HOUR, None, None
+    )
+    builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)
+    response = builder.certificates([signer.certificate]).sign(signer.key, hashes.SHA256())
+    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as address:
+        yield f"http://{address}/"
+
+
+@pytest.mark.advisory("HCSEC-2024-07", "CVE-2024-2660")
+async def test_a_forged_ocsp_response_is_rejected(server, forged_ocsp):
+    await server.call("update", AT + "certs/web", {"ocsp_enabled": True, "ocsp_servers_override": forged_ocsp})
+    with pytest.raises(InvalidRequest, match="no OCSP server says"):
+        await login(server)
+
+
+@pytest.mark.advisory("CVE-2026-39388")
 async def test_a_token_is_renewed_with_the_certificate_it_was_issued_for(server):
     async def renew(token, who):
         data = {"token": token, "peer_certificates": (who.der,) if who else ()}

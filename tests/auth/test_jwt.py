@@ -70,10 +70,14 @@ async def test_a_token_logs_in(server):
     assert again["entity_id"] == auth["entity_id"]
 
 
+@pytest.mark.advisory("HCSEC-2024-11", "CVE-2024-5798")
 @pytest.mark.parametrize(("claims", "problem"), [
     ({"iss": "https://other"}, "invalid issuer"),
     ({"aud": "x"}, "invalid audience"),
     ({"aud": None}, "invalid audience"),
+    ({"aud": []}, "invalid audience"),
+    ({"aud": ["x", "y"]}, "invalid audience"),
+    ({"aud": "vault,other"}, "invalid audience"),
     ({"exp": 1}, "token is expired"),
     ({"nbf": 4_000_000_000}, "token not yet valid"),
     ({"iat": 4_000_000_000}, "issued in the future"),
@@ -150,6 +154,7 @@ async def test_the_algorithms_can_be_restricted(server):
         await login(server)
 
 
+@pytest.mark.advisory("HCSEC-2024-11", "CVE-2024-5798")
 @pytest.mark.parametrize(("role", "problem"), [
     ({"bound_subject": "ann"}, ""),
     ({"bound_subject": "bob"}, "invalid subject"),

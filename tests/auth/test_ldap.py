@@ -59,6 +59,7 @@ async def test_a_user_logs_in_with_the_policies_of_groups(server):
     assert (await login(server, "bob", "bobs"))["policies"] == ("default", "everyone")
 
 
+@pytest.mark.advisory("CVE-2026-55770", "HCSEC-2025-33", "CVE-2025-13357")
 @pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}, {"binddn": "", "discoverdn": True}])
 async def test_who_is_refused(server, way):
     """Whether the server searches for the user, or binds with a name that it puts together."""
@@ -75,6 +76,7 @@ async def test_who_is_refused(server, way):
     await refused(server, "ann", "", "password cannot be of zero length")
 
 
+@pytest.mark.advisory("CVE-2026-55770")
 @pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}])
 async def test_names_with_special_characters(server, way):
     await configure(server, **way)
@@ -88,6 +90,22 @@ async def test_a_user_is_one_entity_however_the_name_is_typed(server, way):
     names = ("ann", "ANN", " ann ", "\uff41nn")
     assert len({(await login(server, name))["entity_id"] for name in names}) == 1
     await refused(server, "ann\ufe0f", "correct-horse")
+
+
+@pytest.mark.advisory("HCSEC-2025-20", "CVE-2025-6013", "CVE-2025-55001")
+@pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}, {"username_as_alias": True}])
+async def test_no_spelling_of_a_name_bypasses_the_mfa_of_its_entity(server, way):
+    await configure(server, **way)
+    entity = (await login(server))["entity_id"]
+    method = (await server.call("update", "identity/mfa/method/totp", {"issuer": "test"})).data["method_id"]
+    enforcement = {"mfa_method_ids": [method], "identity_entity_ids": [entity]}
+    await server.call("update", "identity/mfa/login-enforcement/ann", enforcement)
+    await server.call("update", "identity/mfa/method/totp/admin-generate", {"method_id": method, "entity_id": entity})
+    assert (await login(server))["mfa_requirement"]
+    for name in ("ANN", "Ann", " ann", "ann ", "  ann  ", "ann\t", "\u00a0ann", "\uff41nn", "an\u00adn", "ann\u200b"):
+        with contextlib.suppress(InvalidRequest):
+            auth = await login(server, name)
+            assert (auth["client_token"], bool(auth["mfa_requirement"])) == ("", True), name
 
 
 async def test_a_user_with_several_names_gets_the_entity_of_none(server, caplog):
@@ -230,6 +248,7 @@ async def test_a_wrong_bind_password_locks_out_nobody(server, caplog):
     await login(server)
 
 
+@pytest.mark.advisory("HCSEC-2025-16", "CVE-2025-6004", "CVE-2025-54998")
 async def test_lockout_whatever_the_spelling(server):
     for username in ("ann", "ANN", "\uff41nn", " ann", "Ann "):
         await refused(server, username, "wrong")

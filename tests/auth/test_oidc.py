@@ -153,6 +153,7 @@ async def test_the_browser_is_sent_only_where_the_role_allows(server):
         await begin(server, redirect_uri="")
 
 
+@pytest.mark.advisory("CVE-2026-33757")
 async def test_the_server_itself_takes_the_browser_back(server, provider):
     role = {"user_claim": "sub", "allowed_redirect_uris": DIRECT, "callback_mode": "direct"}
     await server.call("update", AT + "role/d", role)
@@ -192,6 +193,7 @@ async def test_the_web_page_with_a_role_whose_browsers_return_to_the_server(serv
     assert (await begin(server, role="d", redirect_uri=PAGE.replace("vault.", "other.")))["auth_url"] == ""
 
 
+@pytest.mark.advisory("CVE-2026-33758")
 async def test_the_client_that_polls_learns_of_a_refusal(server, provider):
     role = {"user_claim": "sub", "allowed_redirect_uris": DIRECT, "callback_mode": "direct"}
     await server.call("update", AT + "role/d", role)

@@ -70,6 +70,7 @@ async def test_a_login_says_that_the_password_has_to_be_changed(server):
     assert await said()
 
 
+@pytest.mark.advisory("HCSEC-2025-15", "CVE-2025-6011", "CVE-2025-54999")
 @pytest.mark.parametrize("name", ["ann", "nobody"])
 async def test_a_wrong_password_and_an_unknown_user_look_alike(server, name):
     with pytest.raises(InvalidCredentials, match=r"^invalid username or password$"):
@@ -80,6 +81,7 @@ def test_a_guess_costs_as_much_as_with_vault():
     assert quick_passwords.REAL == (10, b"$2b$10$")
 
 
+@pytest.mark.advisory("HCSEC-2025-15", "CVE-2025-6011", "CVE-2025-54999")
 async def test_unknown_users_take_as_long(server, monkeypatch):
     checked = []
     real = bcrypt.checkpw

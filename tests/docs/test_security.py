@@ -1,7 +1,8 @@
-"""The promises in SECURITY.md name the tests that show them."""
+"""The promises in SECURITY.md, and the advisories in docs/advisories.md, name the tests that show them."""
 
 from __future__ import annotations
 
+import ast
 import re
 from pathlib import Path
 
@@ -21,3 +22,29 @@ def test_every_promise_names_tests_that_exist():
             source = (ROOT / "tests" / file).read_text()
             for test in re.findall(r"test_\w+", tests):
                 assert f"def {test}(" in source, f"{file} has no {test}"
+
+
+def marked_advisories() -> set[tuple[str, str, str]]:
+    """Return each advisory, file and test that an ``advisory`` marker connects."""
+    marked = set()
+    for path in (ROOT / "tests").rglob("test_*.py"):
+        source = path.read_text()
+        for test in ast.walk(ast.parse(source)) if "mark.advisory" in source else ():
+            for decorator in getattr(test, "decorator_list", ()):
+                if ast.unparse(decorator).startswith("pytest.mark.advisory("):
+                    file = path.relative_to(ROOT / "tests").as_posix()
+                    marked |= {(advisory.value, file, test.name) for advisory in decorator.args}
+    return marked
+
+
+def test_the_page_about_advisories_agrees_with_the_markers():
+    rows = re.findall(r"^\| ([A-Z].*?) \| .* \| (.*) \|$", (ROOT / "docs" / "advisories.md").read_text(), re.M)
+    assert len(rows) > 40
+    assert [advisories for advisories, tests in rows if "`test_" not in tests] == []
+    assert marked_advisories() == {
+        (advisory, file, test)
+        for advisories, cell in rows
+        for advisory in advisories.split(", ")
+        for file, tests in NAMED.findall(cell)
+        for test in re.findall(r"test_\w+", tests)
+    }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 
 import pytest
 from caveau.engines.totp import TotpKeys
@@ -59,6 +60,7 @@ async def test_what_a_url_says_has_priority(totp):
     }  # fmt: skip
 
 
+@pytest.mark.advisory("HCSEC-2025-17", "CVE-2025-6014", "CVE-2025-55000")
 async def test_a_code_is_accepted_once(totp):
     await totp("update", "keys/a", key=SECRET)
     code = (await totp("read", "code/a")).data["code"]
@@ -72,6 +74,16 @@ async def test_a_code_is_accepted_once(totp):
     totp.clock.advance(30)
     for old in (code, "1"):
         assert (await totp("update", "code/a", code=old)).data == {"valid": False}
+
+
+@pytest.mark.advisory("HCSEC-2025-17", "CVE-2025-6014", "CVE-2025-55000")
+@pytest.mark.parametrize("spelling", [" {}", "{} ", "{}\n", "\t{}", "+{}", "0{}"])
+async def test_a_used_code_is_not_accepted_in_another_spelling(totp, spelling):
+    await totp("update", "keys/a", key=SECRET)
+    code = (await totp("read", "code/a")).data["code"]
+    assert (await totp("update", "code/a", code=code)).data == {"valid": True}
+    with contextlib.suppress(InvalidRequest):
+        assert (await totp("update", "code/a", code=spelling.format(code))).data == {"valid": False}
 
 
 async def test_each_of_the_codes_that_are_valid_now_is_accepted_once(totp):

@@ -41,6 +41,14 @@ async def test_names_with_slashes_are_listed_as_folders(accounts):
         await accounts("read", "static-role/team/web")
 
 
+@pytest.mark.advisory("CVE-2026-55770")
+@pytest.mark.parametrize("username", ["*", "victi*", "victim)(cn=*", "x)(|(uid=victim"])
+async def test_a_username_is_not_a_search_filter(accounts, username):
+    await accounts.add("victim")
+    with pytest.raises(InvalidRequest, match="but found 0"):
+        await accounts("update", "static-role/r", username=username, rotation_period="1h")
+
+
 async def test_an_account_belongs_to_one_role(accounts):
     await accounts.add("app")
     await accounts("update", "static-role/a", username="app", rotation_period="1h")

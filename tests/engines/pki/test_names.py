@@ -10,6 +10,8 @@ from caveau.engines.pki.names import Names, OtherName, asked, check, email_addre
 from caveau.engines.pki.role import ALLOW_ALL, RoleFields
 from caveau.framework.errors import InvalidRequest
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from .conftest import certificate
 
@@ -77,6 +79,21 @@ async def test_ip_addresses_are_found_by_clients_that_connect_to_them(ca, fields
     await ca.post("roles/any", allow_any_name=True, key_type="ec", allowed_ip_sans_cidr="10.0.0.0/8")
     with pytest.raises(InvalidRequest, match="not allowed"):
         await ca.issue(**fields)
+
+
+@pytest.mark.advisory("GHSA-g892-p242-8g86")
+async def test_the_ip_addresses_of_a_csr_are_limited_by_the_role(ca):
+    await ca.post("roles/r", allow_any_name=True, key_type="ec", allowed_ip_sans_cidr="10.0.0.0/8")
+
+    async def sign(address):
+        builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name.from_rfc4514_string("CN=a"))
+        builder = builder.add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address(address))]), False)
+        request = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+        return await ca.post("sign/r", csr=request.public_bytes(serialization.Encoding.PEM).decode())
+
+    await sign("10.1.2.3")
+    with pytest.raises(InvalidRequest, match="not allowed"):
+        await sign("192.0.2.1")
 
 
 ALLOWED = {

@@ -34,9 +34,12 @@ async def test_a_certificate_says_what_its_role_allows(ssh):
     assert (await ssh.sign(valid_principals="bob, ann", ttl="1h")).valid_principals == [b"bob", b"ann"]
 
 
+@pytest.mark.advisory("HCSEC-2024-20", "CVE-2024-7594")
 @pytest.mark.parametrize(("role", "wanted", "problem"), [
     ({}, {"valid_principals": "ann"}, "not configured to allow any principals"),
     ({"allowed_users": "*"}, {}, "globally-valid"),
+    ({"allowed_users": "*"}, {"valid_principals": ","}, "globally-valid"),
+    ({"allowed_users": "*"}, {"valid_principals": " "}, "globally-valid"),
     ({"allowed_users": "ann", "default_user": "root"}, {}, "root is not a valid value"),
     ({"allowed_users": "ann"}, {"valid_principals": "ann,root"}, "root is not a valid value"),
     ({"allowed_users": "ann,*"}, {"valid_principals": "root"}, "root is not a valid value"),

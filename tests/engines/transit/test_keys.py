@@ -38,6 +38,7 @@ async def test_keys_for_hmac_have_the_size_asked_for(transit, size):
     assert key.latest.hmac_key == key.latest.material
 
 
+@pytest.mark.advisory("CVE-2026-55776")
 @pytest.mark.parametrize(
     ("body", "problem"),
     [
@@ -49,6 +50,7 @@ async def test_keys_for_hmac_have_the_size_asked_for(transit, size):
         ({"convergent_encryption": True}, "convergent encryption requires derivation to be enabled"),
         ({"auto_rotate_period": "59m"}, "auto rotate period must be 0 to disable or at least an hour"),
         ({"type": "ecdsa-p256", "derived": True}, "not supported for keys of type ecdsa-p256"),
+        ({"type": "rsa-2048", "derived": True}, "not supported for keys of type rsa-2048"),
         ({"type": "ed25519", "derived": True, "convergent_encryption": True}, "convergent encryption not supported"),
         ({"external_key_ref": "x"}, "must provide type=external-key to use external_key_ref"),
     ],

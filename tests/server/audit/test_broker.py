@@ -91,6 +91,7 @@ async def test_a_device_s_life(audited, tmp_path):
     await server.call("delete", "sys/audit/file")
 
 
+@pytest.mark.advisory("HCSEC-2025-14", "CVE-2025-6000", "CVE-2025-54997")
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -362,6 +363,7 @@ async def test_sealing_is_recorded_and_answered(audited):
     assert audited.server.core.sealed
 
 
+@pytest.mark.advisory("HCSEC-2024-18", "CVE-2024-8365")
 async def test_the_token_s_header_is_never_shown(audited):
     await audited.enable()
     await audited.server.call("update", "sys/config/auditing/request-headers/X-Vault-Token", {"hmac": False})

@@ -162,6 +162,18 @@ async def test_challenges_are_answered_once_in_time_and_by_whom_they_were_given(
                 await admission.challenge(bad)
 
 
+@pytest.mark.advisory("HCSEC-2024-26", "CVE-2024-8185")
+async def test_the_number_of_unanswered_challenges_is_limited(tmp_path):
+    async with members(tmp_path, "a") as (a,):
+        await a.initialize()
+        for number in range(1000):
+            await a.cluster.admission.challenge(f"node-{number}")
+        with pytest.raises(InvalidRequest, match="too many nodes"):
+            await a.cluster.admission.challenge("late")
+        a.clock.advance(601)
+        assert await a.cluster.admission.challenge("late")
+
+
 async def test_a_voter_that_lost_its_disk_does_not_come_back_as_if_nothing_was(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, _), key):
         async with members(tmp_path / "again", "b") as (other,):

@@ -38,6 +38,17 @@ async def test_json_over_a_limit_is_refused_by_its_name(server):
         assert (refused.status, "max_request_json_strings is 20" in refused.errors[0]) == (400, True)
 
 
+@pytest.mark.advisory("HCSEC-2025-24", "CVE-2025-6203", "CVE-2025-59043")
+async def test_complex_json_without_a_token_is_rejected_by_default(server):
+    await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    row = b"[" + b"0," * 999 + b"0]"
+    async with serving(server) as http:
+        for value, status in ((b"[" * 200_000 + b"]" * 200_000, 400), (b"[" + b",".join([row] * 3000) + b"]", 413)):
+            response = await http.ask("POST", "/v1/auth/userpass/login/ann", b'{"a":%b}' % value, token="")
+            assert response.status == status
+            assert "max_" in response.errors[0]  # names the limit
+
+
 async def test_json_as_deep_as_is_accepted_comes_back_whole(server):
     async with serving(server) as http:
         deepest = nested(499)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ipaddress
 import socket
 import ssl
@@ -84,6 +85,21 @@ async def test_the_client_is_who_the_proxy_names(header, client):
 async def test_only_authorized_proxies_are_believed(behavior, proxies, client):
     options = {"proxy_protocol_behavior": behavior, "proxy_protocol_authorized_addrs": proxies}
     assert await client_seen(TEXT, **options) == client
+
+
+@pytest.mark.advisory("HCSEC-2024-14", "CVE-2024-6468")
+@both_loops
+async def test_a_listener_keeps_serving_after_it_has_rejected_a_proxy():
+    allowed = (ipaddress.ip_network("127.0.0.2/32"),)
+    config = plain(proxy_protocol_behavior="deny_unauthorized", proxy_protocol_authorized_addrs=allowed)
+    async with serving(config, tell_client) as listener:
+        with contextlib.suppress(ConnectionResetError):
+            assert await exchange(listener, TEXT + GET) == b""
+        host, port = listener.address.rsplit(":", 1)
+        reader, writer = await asyncio.open_connection(host, int(port), local_addr=("127.0.0.2", 0))
+        with contextlib.closing(writer):
+            writer.write(TEXT + GET)
+            assert (await reader.read()).endswith(b"192.0.2.7")
 
 
 @both_loops

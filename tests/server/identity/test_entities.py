@@ -46,11 +46,12 @@ async def test_last_update_moves_and_creation_stays(server):
     assert shown["creation_time"] < shown["last_update_time"]
 
 
+@pytest.mark.advisory("HCSEC-2024-21", "CVE-2024-9180", "HCSEC-2025-13", "CVE-2025-5999", "CVE-2025-54996")
 @pytest.mark.parametrize(
     ("data", "match"),
     [
         ({"id": "none"}, "entity not found from id"),
-        ({"policies": ["a", "ROOT"]}, "cannot contain root"),
+        *(({"policies": ["a", name]}, "cannot contain root") for name in ("root", "ROOT", " root ")),
         ({"metadata": {str(n): "v" for n in range(65)}}, "more than 64"),
         ({"metadata": {"a" * 129: "v"}}, "key is too long"),
         ({"metadata": {"a": "v" * 513}}, "value is too long"),

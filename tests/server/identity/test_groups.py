@@ -54,12 +54,13 @@ async def test_lists(server):
     assert set((await server.call("list", "identity/group/name")).data["keys"]) == {"low", "top"}
 
 
+@pytest.mark.advisory("CVE-2025-64761")
 @pytest.mark.parametrize(
     ("data", "match"),
     [
         ({"type": "weird"}, "invalid group type"),
         ({"id": "none"}, "invalid group ID"),
-        ({"policies": ["root"]}, "cannot contain root"),
+        *(({"policies": ["a", name]}, "cannot contain root") for name in ("root", "ROOT", " root ")),
         ({"member_entity_ids": ["none"]}, 'invalid entity ID "none"'),
         ({"member_group_ids": ["none"]}, 'invalid member group ID "none"'),
         ({"type": "external", "member_entity_ids": ["none"]}, "set manually for external groups"),

@@ -60,6 +60,14 @@ async def test_five_failures_lock_out_for_a_quarter_of_an_hour(server):
     await login(server)
 
 
+@pytest.mark.advisory("HCSEC-2025-16", "CVE-2025-6004", "CVE-2025-54998")
+async def test_failures_are_counted_across_spellings_of_a_name(server):
+    for name in ("ann", "ANN", "Ann", "aNn", "anN"):
+        await fail(server, name=name)
+    with pytest.raises(PermissionDenied):
+        await login(server)
+
+
 @pytest.mark.parametrize("name", ["ann", "nobody"])
 async def test_a_lockout_does_not_tell_who_exists(server, name):
     await fail(server, 5, name)

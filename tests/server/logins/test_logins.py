@@ -105,6 +105,7 @@ async def test_a_limit_of_uses_applies_where_the_mount_gives_batch_tokens(door):
         await door.call("read", "auth/token/lookup-self", token=auth["client_token"])
 
 
+@pytest.mark.advisory("HCSEC-2025-13", "CVE-2025-5999", "CVE-2025-54996")
 @pytest.mark.parametrize("policy", ["root", "ROOT ", "response-wrapping", "control-group"])
 async def test_no_login_gives_what_only_the_server_may(door, policy):
     with pytest.raises(InvalidRequest):

@@ -149,6 +149,7 @@ async def test_a_role_decides_about_orphans_and_its_user_does_not(server, maker)
     assert (await server.alive(child), await server.alive(orphan)) == (False, True)
 
 
+@pytest.mark.advisory("HCSEC-2025-13", "CVE-2025-5999", "CVE-2025-54996")
 @pytest.mark.parametrize(
     ("lists", "wanted", "given"),
     [

@@ -35,6 +35,7 @@ def test_programs_in_the_directory(folder):
     assert (found.path, found.args, found.environment) == (str(folder / "program"), ("-a",), ("B=c",))
 
 
+@pytest.mark.advisory("CVE-2026-105816")
 @pytest.mark.parametrize(
     ("command", "reason"),
     [

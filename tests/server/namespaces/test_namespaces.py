@@ -183,6 +183,7 @@ async def test_a_token_with_the_id_of_another_namespace_is_refused(nested):
             await refused(nested, "read", "auth/token/lookup-self", text, namespace=where)
 
 
+@pytest.mark.advisory("CVE-2026-40264")
 @pytest.mark.parametrize(
     "op", ["lookup", "renew", "revoke", "revoke-orphan", "lookup-accessor", "renew-accessor", "revoke-accessor"]
 )
@@ -403,6 +404,7 @@ async def test_a_deleted_namespace_leaves_nothing_and_its_tokens_serve_no_more(n
         await nested.call("read", "sys/namespaces/doomed")
 
 
+@pytest.mark.advisory("CVE-2026-42186")
 async def test_a_deletion_that_was_cut_off_goes_on_after_the_next_unseal(nested):
     before = set(await nested.keys_stored())
     await nested.call("update", "sys/namespaces/doomed")

@@ -69,6 +69,7 @@ def test_capabilities(path: str, pairs: list[tuple[str, str]], expected: str) ->
     assert caps(path, *reversed(pairs)) == expected
 
 
+@pytest.mark.advisory("GHSA-xp3c-3jw3-4vcr")
 def test_6_a_real_list_asks_for_the_folder() -> None:
     here = acl('path "a/b/" { capabilities = ["list", "scan"] }')
     assert here.capabilities("a/b") == ["deny"]

@@ -94,6 +94,7 @@ def _acl(rule: str, more: str = "", **flags: bool) -> ACL:
     return ACL([parse_policy("p", f'path "{rule}" {{ policy = "read" }}\n{more}', **flags)], Entity(), now=0)
 
 
+@pytest.mark.advisory("GHSA-59w7-v8rr-pr4p")
 @pytest.mark.parametrize(
     ("key", "rule", "wide", "literal"),
     [

@@ -450,6 +450,7 @@ def fail(capsys, monkeypatch, tmp_path):
     gc.enable()  # a server that starts does without it
 
 
+@pytest.mark.advisory("GHSA-34fc-gh42-pj53")
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

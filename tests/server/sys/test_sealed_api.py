@@ -26,6 +26,7 @@ async def closed():
     await server.core.stop()
 
 
+@pytest.mark.advisory("HCSEC-2026-08", "CVE-2026-5807")
 @pytest.mark.parametrize(("setting", "opened"), [
     (None, {"rekey", "generate-root"}), ((), set()), (("rekey",), {"rekey"}), (("generate-root",), {"generate-root"}),
 ])  # fmt: skip
@@ -74,6 +75,7 @@ async def test_requests_that_need_a_token_are_in_the_audit_log(closed, tmp_path)
     assert '"path":"sys/rekey/init"' in await asyncio.to_thread(log.read_text)
 
 
+@pytest.mark.advisory("HCSEC-2025-11", "CVE-2025-4656", "CVE-2025-52894")
 async def test_without_a_token_the_nonce_cancels_a_rekey_operation():
     server = await started("rekey")
     async with serving(server) as http:
@@ -100,6 +102,7 @@ async def test_without_a_token_the_nonce_cancels_a_rekey_operation():
     await server.core.stop()
 
 
+@pytest.mark.advisory("HCSEC-2025-11", "CVE-2025-4656", "CVE-2025-52894")
 async def test_where_nothing_is_configured_no_nonce_is_needed(server):
     await server.call("update", "sys/rekey/init", NEW_SHARE, token="")
     with pytest.raises(InvalidRequest, match="incorrect nonce"):

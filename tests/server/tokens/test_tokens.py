@@ -32,6 +32,7 @@ async def grow(server: Server, parents: list[str]) -> list[str]:
     return texts
 
 
+@pytest.mark.advisory("GHSA-34fc-gh42-pj53")
 async def test_text_of_a_token_is_nowhere_in_the_store(server):
     await server.policy("maker", MAKER)
     texts = [

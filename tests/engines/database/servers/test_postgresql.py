@@ -67,6 +67,19 @@ async def test_what_a_user_owns_remains(databases, server):
     await databases.sql("DROP TABLE kept")
 
 
+@pytest.mark.advisory("CVE-2026-39946")
+async def test_the_name_of_a_schema_is_not_executed_when_a_user_is_revoked(databases, server):
+    schemas = ('"x; DROP TABLE bystander; --"', '"x""; DROP TABLE bystander; --"')
+    await server.create([CREATE], "grantee", Credential("pass"), time.time() + HOUR)
+    await databases.sql("CREATE TABLE bystander AS SELECT 1")
+    for schema in schemas:
+        await databases.sql(f"CREATE SCHEMA {schema}; CREATE TABLE {schema}.t (); GRANT ALL ON {schema}.t TO grantee")
+    await server.drop((), "grantee")
+    assert await databases.sql("SELECT rolname FROM pg_roles WHERE rolname = 'grantee'") == []
+    assert await databases.sql("SELECT * FROM bystander") == [(1,)]
+    await databases.sql(f"DROP TABLE bystander; DROP SCHEMA {', '.join(schemas)} CASCADE")
+
+
 async def test_a_root_user_that_does_not_inherit_rights_removes_users(databases, postgresql):
     await databases.sql(f"ALTER ROLE {databases.root} NOINHERIT")
     url = postgresql.url("postgres", "{{username}}", "{{password}}")

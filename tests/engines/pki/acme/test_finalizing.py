@@ -45,6 +45,7 @@ async def test_from_an_order_to_a_certificate(acme, prove):
     ).problem == "orderNotReady"
 
 
+@pytest.mark.advisory("CVE-2026-105818")
 async def test_the_request_has_to_fit_the_order(acme, prove):
     client = await acme.account()
     order = await client.order("a.example", "b.example")
@@ -63,6 +64,17 @@ async def test_the_request_has_to_fit_the_order(acme, prove):
         assert answer.problem in ("badCSR", "malformed")
     answer = await client.post(order.json["finalize"], {"csr": csr("b.example", common_name="a.example")})
     assert answer.json["status"] == "valid"
+
+
+@pytest.mark.advisory("CVE-2026-105818")
+@pytest.mark.parametrize("unproven", [x509.UniformResourceIdentifier("spiffe://admin"), x509.RFC822Name("a@a.example")])
+async def test_a_request_with_another_type_of_name_is_rejected(acme, prove, unproven):
+    client = await acme.account()
+    order = await client.order("a.example")
+    await prove(client, order)
+    names = x509.SubjectAlternativeName([x509.DNSName("a.example"), unproven])
+    response = await client.post(order.json["finalize"], {"csr": csr(extensions=(names,))})
+    assert (response.status, response.problem) == (400, "badCSR")
 
 
 @pytest.mark.parametrize("allowed", [False, True])

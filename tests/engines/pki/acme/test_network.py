@@ -51,6 +51,7 @@ FORBIDDEN = [
 ]  # fmt: skip
 
 
+@pytest.mark.advisory("HCSEC-2026-06", "CVE-2026-5052")
 @pytest.mark.parametrize("address", FORBIDDEN)
 async def test_only_public_and_private_addresses_by_default(tried, address):
     network = Known(a=[address])
@@ -128,6 +129,7 @@ async def test_a_limit_allows_nothing_that_was_forbidden():
         await Known(only=["127.0.0.0/8"], a=["127.0.0.1"]).addresses("a")
 
 
+@pytest.mark.advisory("HCSEC-2026-06", "CVE-2026-5052")
 async def test_the_address_that_was_checked_is_the_one_connected_to(tried):
     """A name that leads elsewhere at a second look-up changes nothing."""
     for proof in (http_01, tls_alpn_01):

@@ -96,6 +96,7 @@ async def test_every_enforcement_has_to_be_satisfied_by_one_of_its_methods(serve
     assert (await server.call("update", "sys/mfa/validate", body, "")).auth["client_token"]
 
 
+@pytest.mark.advisory("HCSEC-2025-19", "CVE-2025-6015", "CVE-2025-55003")
 async def test_a_code_is_good_for_one_login(server):
     app = await server.app()
     await server.enforce()
@@ -151,6 +152,29 @@ async def test_wrong_codes_are_counted_and_then_none_is_accepted_for_a_period(se
         await server.log_in(f"phone:{server.code(app)}")
     server.clock.advance(app.period)
     assert (await server.validate(request, server.code(app))).auth["client_token"]
+
+
+@pytest.mark.advisory("HCSEC-2025-19", "CVE-2025-6015", "CVE-2025-55003")
+@pytest.mark.parametrize("spelling", [" {}", "{} ", "{}\n", "+{}", "0{}", "passcode={}"])
+async def test_a_used_code_is_not_accepted_in_another_spelling(server, spelling):
+    app = await server.app()
+    await server.enforce()
+    code = server.code(app)
+    await server.validate(await server.begin(), code)
+    with pytest.raises(PermissionDenied):
+        await server.validate(await server.begin(), spelling.format(code))
+
+
+@pytest.mark.advisory("HCSEC-2025-19", "CVE-2025-6015", "CVE-2025-55003")
+async def test_wrong_codes_are_counted_across_logins_and_spellings_of_the_username(server):
+    app = await server.app()
+    await server.enforce()
+    for name in ("ann", "ANN", "Ann", "aNn", "anN"):
+        auth = (await server.call("update", f"auth/userpass/login/{name}", {"password": "p"}, "")).auth
+        with pytest.raises(PermissionDenied, match="MFA credentials not supplied or incorrect"):
+            await server.validate(auth["mfa_requirement"]["mfa_request_id"], "000000")
+    with pytest.raises(PermissionDenied, match="maximum TOTP validation attempts"):
+        await server.validate(await server.begin(), server.code(app))
 
 
 async def test_a_right_code_forgets_the_wrong_ones(server):
