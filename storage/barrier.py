@@ -25,14 +25,12 @@ import asyncio
 import os
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
+from operator import countOf
 from types import MappingProxyType
 from typing import cast
 
 from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers import Cipher
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from cryptography.hazmat.primitives.ciphers.algorithms import AES
-from cryptography.hazmat.primitives.ciphers.modes import GCM
 
 from ..framework.errors import Sealed, StoreError
 from ..framework.storage import Batch, Physical
@@ -44,7 +42,7 @@ ROOT = "core/root"
 
 _VERSION = b"\x01"
 _NONCE_SIZE = 12
-_STEP = 1 << 20  # bytes that ``encrypt_large`` encrypts at once
+_MAX_COPY_BYTES = 1 << 20
 _NOTHING: Mapping[str, bytes] = MappingProxyType({})
 
 
@@ -62,14 +60,31 @@ class WrongRootKey(StoreError):
         super().__init__("the root key does not open the keyring")
 
 
-def encrypt_entry(aead: AESGCM, header: bytes, key: str, plaintext: bytes, nonce: bytes) -> bytes:
-    return header + nonce + aead.encrypt(nonce, plaintext, header + key.encode())
+def encrypt_entries(aead: AESGCM, header: bytes, writes: Batch) -> dict[str, bytes | None]:
+    """Encrypt each value of ``writes`` for its key, with a new random nonce. Deletions (None) stay unchanged.
+
+    This is the barrier's only encryption primitive, and no caller can choose a nonce. The nonces of a batch are read
+    from the system in one call. They are not generated in advance, because they would be used twice if a virtual
+    machine were resumed from a snapshot of its memory.
+    """
+    nonces = os.urandom(_NONCE_SIZE * len(writes))
+    entries: dict[str, bytes | None] = {}
+    end = 0
+    for key, plaintext in writes.items():
+        if plaintext is None:
+            entries[key] = None
+            continue
+        start, end = end, end + _NONCE_SIZE
+        nonce = nonces[start:end]
+        # Unlike ``+``, ``join`` releases the GIL while it copies a large value.
+        entries[key] = b"".join((header, nonce, aead.encrypt(nonce, plaintext, header + key.encode())))
+    return entries
 
 
 def decrypt_entry(aead: AESGCM, header: bytes, key: str, entry: bytes) -> bytes:
     """Decrypt ``entry``, which begins with ``header``. Raises CorruptEntry."""
     try:
-        ciphertext = entry[17:] if len(entry) < _STEP else memoryview(entry)[17:]  # too long to copy
+        ciphertext = entry[17:] if len(entry) < _MAX_COPY_BYTES else memoryview(entry)[17:]  # too long to copy
         return aead.decrypt(entry[5:17], ciphertext, header + key.encode())
     except (InvalidTag, ValueError):  # ValueError: too short to contain a nonce
         raise CorruptEntry(key) from None
@@ -115,53 +130,25 @@ class Barrier:
         return self._encryptions
 
     def encrypt(self, key: str, plaintext: bytes) -> bytes:
-        """The entry to store at ``key``."""
-        active = self._active
-        if active is None:
-            raise Sealed
-        self._encryptions += 1
-        return encrypt_entry(active, self._active_header, key, plaintext, os.urandom(_NONCE_SIZE))
+        """Return the entry to store at ``key``."""
+        return cast("bytes", self.encrypt_batch({key: plaintext})[key])
 
     def encrypt_batch(self, writes: Batch) -> dict[str, bytes | None]:
-        """Encrypt all of ``writes`` for storage. Deletions stay unchanged.
-
-        All nonces are read from the system in one call. They are not generated in advance, because they would be used
-        twice if a virtual machine were resumed from a snapshot of its memory.
-        """
-        active = self._active
-        if active is None:
-            raise Sealed
-        header = self._active_header
-        nonces = os.urandom(_NONCE_SIZE * len(writes))
-        batch: dict[str, bytes | None] = {}
-        end = 0
-        for key, value in writes.items():
-            if value is None:
-                batch[key] = None
-                continue
-            start, end = end, end + _NONCE_SIZE
-            nonce = nonces[start:end]
-            batch[key] = header + nonce + active.encrypt(nonce, value, header + key.encode())  # encrypt_entry, in place
-        self._encryptions += end // _NONCE_SIZE
-        return batch
+        """Encrypt all of ``writes`` for storage. Deletions stay unchanged."""
+        return encrypt_entries(self._use_active_term(writes), self._active_header, writes)
 
     async def encrypt_large(self, key: str, plaintext: bytes) -> bytes:
-        """Like ``encrypt``, in steps, so that other requests can run in between. For 31 MB, ``encrypt`` takes 60 ms.
+        """Like ``encrypt``, but in a thread, so that other requests can run meanwhile: 31 MB take 60 ms."""
+        writes = {key: plaintext}
+        entries = await asyncio.to_thread(encrypt_entries, self._use_active_term(writes), self._active_header, writes)
+        return cast("bytes", entries[key])
 
-        The entry is a bytearray, which all stores take like ``bytes``: another copy would take 25 ms.
-        """
+    def _use_active_term(self, writes: Batch) -> AESGCM:
+        """Return the cipher of the active term, and count the encryptions that ``writes`` needs."""
         if self._active is None:
             raise Sealed
-        self._encryptions += 1
-        header, nonce = self._active_header, os.urandom(_NONCE_SIZE)
-        encryptor = Cipher(AES(self.keyring.active_term.key), GCM(nonce)).encryptor()
-        encryptor.authenticate_additional_data(header + key.encode())
-        entry, source = bytearray(header + nonce), memoryview(plaintext)
-        for at in range(0, len(plaintext), _STEP):
-            entry += encryptor.update(source[at : at + _STEP])
-            await asyncio.sleep(0)
-        entry += encryptor.finalize() + encryptor.tag
-        return cast("bytes", entry)
+        self._encryptions += len(writes) - countOf(writes.values(), None)
+        return self._active
 
     def decrypt(self, key: str, entry: bytes) -> bytes:
         """Decrypt the entry at ``key``. Raises CorruptEntry if it was not encrypted for that key."""
@@ -266,11 +253,10 @@ class Barrier:
     async def _store(self, keyring: Keyring, raw: Batch, entries: Mapping[str, bytes]) -> None:
         """Store ``keyring`` before using it, so that nothing is encrypted under a term that could be lost."""
         previous = self._keyring
-        batch = {**raw, KEYRING: self._entry(0, keyring.root_key, KEYRING, keyring.dump())}
+        batch = {**raw, **encrypt_entries(AESGCM(keyring.root_key), _header(0), {KEYRING: keyring.dump()})}
         if previous is None or previous.root_key != keyring.root_key:
             entries = {**entries, ROOT: keyring.root_key}
-        for key, plaintext in entries.items():
-            batch[key] = self._entry(keyring.active, keyring.active_term.key, key, plaintext)
+        batch |= encrypt_entries(AESGCM(keyring.active_term.key), _header(keyring.active), entries)
         if ROOT in batch:  # somebody gets the shares of a new key
             await commit_for_certain(self.physical, batch, ROOT)
         else:
@@ -279,9 +265,6 @@ class Barrier:
             self.on_change(batch)
         if self._keyring is previous:  # still unsealed
             self._install(keyring)
-
-    def _entry(self, term: int, term_key: bytes, key: str, plaintext: bytes) -> bytes:
-        return encrypt_entry(AESGCM(term_key), _header(term), key, plaintext, os.urandom(_NONCE_SIZE))
 
     def _install(self, keyring: Keyring) -> None:
         counted = keyring.active_term.encryptions

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-from typing import cast
 
 import pytest
 from caveau.framework.errors import StoreError
@@ -53,7 +52,7 @@ class Conformance:
         value = random.Random(1).randbytes(9 << 20)  # more than a segment of the Raft log
         await store.commit({"big": value, "small": b"s"})
         assert await store.get("big") == value
-        await store.commit({"big": cast("bytes", bytearray(value[::-1]))})  # as ``Barrier.encrypt_large`` makes it
+        await store.commit({"big": value[::-1]})
         assert await store.get("big") == value[::-1]
         await store.commit({"big": None})
         assert await store.get("small") == b"s"

@@ -6,15 +6,14 @@ import asyncio
 import random
 
 import pytest
-from caveau.framework.errors import Sealed, StoreError
+from caveau.framework.errors import OutcomeUnknown, Sealed, StoreError
 from caveau.storage.barrier import (
     KEYRING,
     ROOT,
     Barrier,
     CorruptEntry,
     WrongRootKey,
-    decrypt_entry,
-    encrypt_entry,
+    encrypt_entries,
 )
 from caveau.storage.inmem import InmemStore
 from caveau.storage.keyring import MAX_OPERATIONS, RotationConfig
@@ -41,27 +40,6 @@ async def barrier(store: InmemStore) -> Barrier:
     return barrier
 
 
-def test_gcm_spec_vector_through_the_entry_format() -> None:
-    """The primitive is the one of NIST SP 800-38D: test case 16 of McGrew and Viega's GCM spec."""
-    key = bytes.fromhex("feffe9928665731c6d6a8f9467308308" * 2)
-    nonce = bytes.fromhex("cafebabefacedbaddecaf888")
-    plaintext = bytes.fromhex(
-        "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a72"
-        "1c3c0c95956809532fcf0e2449a6b525b16aedf5aa0de657ba637b39"
-    )
-    aad = bytes.fromhex("feedfacedeadbeeffeedfacedeadbeefabaddad2")
-    assert AESGCM(key).encrypt(nonce, plaintext, aad).hex() == (
-        "522dc1f099567d07f47f37a32a84427d643a8cdcbfe5c0c97598a2bd2555d1aa"
-        "8cb08e48590dbb3da7b08b1056828838c5f61e6393ba7a0abcc9f662"
-        "76fc6ece0f4e1768cddf8853bb2d551b"
-    )
-    header = b"\0\0\0\x07\x01"
-    entry = encrypt_entry(AESGCM(key), header, "kv/é", plaintext, nonce)
-    assert entry[:17] == header + nonce
-    assert AESGCM(key).decrypt(nonce, entry[17:], header + "kv/é".encode()) == plaintext
-    assert decrypt_entry(AESGCM(key), header, "kv/é", entry) == plaintext
-
-
 async def test_layout(barrier: Barrier) -> None:
     entry = barrier.encrypt("a/b", b"hello")
     assert entry[:5] == b"\0\0\0\x01\x01"
@@ -71,7 +49,7 @@ async def test_layout(barrier: Barrier) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 1 << 20, (5 << 20) + 3])
-async def test_large_entries_are_encrypted_in_steps(barrier: Barrier, size: int) -> None:
+async def test_large_entries_round_trip(barrier: Barrier, size: int) -> None:
     plaintext = random.Random(size).randbytes(size)
     before = barrier.encryptions
     entry = await barrier.encrypt_large("a/b", plaintext)
@@ -376,6 +354,43 @@ async def test_standby_takes_over_the_count(store: InmemStore, barrier: Barrier)
 async def test_entry_of_another_version_is_refused(barrier: Barrier) -> None:
     """Even one made with the right key: only what this version writes is read."""
     aead = AESGCM(barrier.keyring.active_term.key)
-    entry = encrypt_entry(aead, b"\0\0\0\x01\x02", "a", b"x", bytes(12))
+    entry = encrypt_entries(aead, b"\0\0\0\x01\x02", {"a": b"x"})["a"]
     with pytest.raises(CorruptEntry):
         barrier.decrypt("a", entry)
+
+
+async def test_a_new_barrier_is_sealed(store: InmemStore, barrier: Barrier) -> None:
+    restarted = Barrier(store)
+    assert await restarted.initialized()
+    assert restarted.sealed
+    assert restarted.encryptions == 0
+    with pytest.raises(Sealed):
+        restarted.decrypt("a", barrier.encrypt("a", b"x"))
+    with pytest.raises(WrongRootKey, match=r"^the root key does not open the keyring$"):
+        await restarted.unseal(bytes(32))
+    barrier.seal()
+    assert barrier.encryptions == 0
+
+
+async def test_changes_of_the_keyring_are_announced(barrier: Barrier) -> None:
+    changes = []
+    barrier.on_change = lambda keys: changes.append(set(keys))
+    await barrier.rotate(NOW)
+    await barrier.rekey(b"n" * 32, {"core/stored-root": b"wrapped"})
+    assert changes == [{KEYRING}, {KEYRING, ROOT, "core/stored-root"}]
+
+
+async def test_a_rekey_succeeds_if_only_the_confirmation_was_lost(
+    store: InmemStore, barrier: Barrier, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise nobody would be given the shares of the key that is now stored."""
+    commit = store.commit
+
+    async def commit_and_disconnect(batch):
+        await commit(batch)
+        raise OutcomeUnknown("the connection was lost")
+
+    monkeypatch.setattr(store, "commit", commit_and_disconnect)
+    await barrier.rekey(b"n" * 32)
+    assert barrier.keyring.root_key == b"n" * 32
+    await Barrier(store).unseal(b"n" * 32)

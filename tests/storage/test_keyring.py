@@ -113,3 +113,12 @@ def test_interval_out_of_range(interval: int) -> None:
 def test_rotation_due(rotation: RotationConfig, now: float, encryptions: int, due: bool) -> None:
     keyring = Keyring(ROOT, {1: Term(ROOT, 0.0)}, 1, rotation)
     assert keyring.rotation_due(now, encryptions) is due
+
+
+def test_the_terms_of_a_keyring_cannot_be_changed() -> None:
+    terms = {1: Term(ROOT, 0.0)}
+    keyring = Keyring(ROOT, terms, 1)
+    terms.clear()
+    assert keyring.active_term.key == ROOT
+    with pytest.raises(TypeError):
+        keyring.terms[2] = Term(ROOT, 0.0)
