@@ -9,6 +9,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.static import StaticSeal
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 KEY, OTHER = bytes(range(32)), bytes(range(1, 33))
 ROOT = b"r" * 32
@@ -89,3 +90,53 @@ def test_mistakes_are_named_and_no_key_is_shown(config, problem):
         StaticSeal.from_config(config)
     assert KEY.hex() not in str(caught.value)
     assert "c2hvcnQ" not in str(caught.value)
+
+
+async def test_the_environment_also_overrides_the_previous_key(monkeypatch):
+    wrapped = await seal().wrap(ROOT)
+    monkeypatch.setenv("VAULT_STATIC_SEAL_PREVIOUS_KEY", KEY.hex())
+    monkeypatch.setenv("VAULT_STATIC_SEAL_PREVIOUS_KEY_ID", "2026")
+    after = seal(OTHER, "2027", previous_key_id="wrong", previous_key=OTHER.hex())
+    assert await after.unwrap(wrapped) == ROOT
+    with pytest.raises(WrongSealKey, match=r"the configuration has '2027' and '2026'$"):
+        await after.unwrap(await seal(name="2025").wrap(ROOT))
+
+
+def test_an_unknown_setting_is_reported(caplog):
+    seal(curent_key="x")
+    assert caplog.messages == ['seal "static" has no setting curent_key, which is ignored']
+
+
+@pytest.mark.parametrize(("place", "hint"), [("short", "; for a key in a file, write file:///PATH"), ("env://K", "")])
+def test_only_a_key_without_a_scheme_gets_a_hint_about_files(monkeypatch, place, hint):
+    monkeypatch.setenv("K", "short")
+    with pytest.raises(InvalidRequest, match=f"^previous_key: a key has 32 bytes, .* in base64{hint}$"):
+        seal(previous_key_id="2025", previous_key=place)
+
+
+async def test_the_id_of_a_key_has_at_most_255_bytes():
+    longest = seal(name="k" * 255)
+    assert await longest.unwrap(await longest.wrap(ROOT)) == ROOT
+    with pytest.raises(InvalidRequest, match="255 bytes at most"):
+        seal(name="é" * 128)
+
+
+@pytest.mark.parametrize("wrapped", [b"\x01\x01\xff" + bytes(40), b"\x01\x04"], ids=["not UTF-8", "truncated"])
+async def test_a_damaged_key_id_is_an_unknown_key(wrapped):
+    with pytest.raises(WrongSealKey, match="the store was sealed with the key"):
+        await seal().unwrap(wrapped)
+
+
+async def test_it_unwraps_what_the_static_seal_of_openbao_stored():
+    ciphertext = b"n" * 12 + AESGCM(KEY).encrypt(b"n" * 12, ROOT, None)
+    assert await seal().unwrap_old("2026", ciphertext) == ROOT
+    with pytest.raises(WrongSealKey, match="the old server had another key '2026'"):
+        await seal(OTHER).unwrap_old("2026", ciphertext)
+
+
+async def test_a_closed_seal_has_no_keys():
+    closed = seal()
+    wrapped = await closed.wrap(ROOT)
+    await closed.close()
+    with pytest.raises(WrongSealKey):
+        await closed.unwrap(wrapped)
