@@ -1,0 +1,111 @@
+"""Mutate the code on which security depends, and fail if a mutant survives the tests without a recorded reason."""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import json
+import multiprocessing
+import os
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+
+import pytest
+from caveau.tests.mutation import survivors
+from caveau.tests.mutation.mutants import Mutant, generate
+from caveau.tests.mutation.runner import Runner
+from caveau.tests.mutation.targets import TARGETS
+
+_RESULTS = Path("build/mutation")
+_COLUMNS = ("mutants", "killed", "survived", *survivors.CATEGORIES, "unexplained")
+
+
+def _identity(mutant: Mutant) -> str:
+    return hashlib.sha256(f"{mutant.path} {mutant.key} {mutant.source}".encode()).hexdigest()[:20]
+
+
+def _test(name: str, mutants: list[Mutant], options: argparse.Namespace) -> None:
+    """Run the tests against the mutants, and append the outcomes to a file. Exits with pytest's status."""
+    with (_RESULTS / f"{name}.jsonl").open("a", buffering=1) as results:
+
+        def report(mutant: Mutant, killer: str | None) -> None:
+            print(json.dumps([_identity(mutant), killer, mutant.key]), file=results)
+
+        tests = options.tests or [f"tests/{path}" for path in TARGETS[name].tests]
+        arguments = [
+            "-q",
+            "--tb=short",
+            "--capture=sys",
+            "-p",
+            "no:cacheprovider",
+            "-m",
+            "not slow and not long and not peer",
+        ]
+        sys.exit(pytest.main([*arguments, *tests], plugins=[Runner(mutants, options.jobs, report)]))
+
+
+def _killed(name: str) -> set[str]:
+    lines = (_RESULTS / f"{name}.jsonl").read_text().splitlines()
+    killers = {identity: killer for identity, killer, _ in map(json.loads, lines)}
+    return {identity for identity, killer in killers.items() if killer}
+
+
+def _mutate(name: str, options: argparse.Namespace, table: dict[str, Counter[str]]) -> bool:
+    """Test one target, add its modules to ``table``, and return whether it passed."""
+    recorded = survivors.read(name)
+    mutants = [mutant for path in TARGETS[name].modules for mutant in generate(path, Path(path).read_text())]
+    (_RESULTS / f"{name}.jsonl").open("a" if options.resume else "w").close()
+    killed = _killed(name)
+    pending = [
+        mutant
+        for mutant in mutants
+        if _identity(mutant) not in killed and not (options.resume and (mutant.key in recorded or mutant.only_text))
+    ]
+    print(f"{name}: testing {len(pending)} of {len(mutants)} mutants", flush=True)
+    if pending:
+        # pytest can run only once in a process.
+        process = multiprocessing.get_context("fork").Process(target=_test, args=(name, pending, options))
+        process.start()
+        process.join()
+        if process.exitcode:
+            print(f"{name}: there is no valid result, because of the errors above")
+            return False
+    killed, passed = _killed(name), True
+    for mutant in mutants:
+        if _identity(mutant) in killed:
+            outcome = ["killed"]
+        else:
+            outcome = ["survived", recorded.pop(mutant.key, "text" if mutant.only_text else "unexplained")]
+        table.setdefault(mutant.path, Counter()).update(["mutants", *outcome])
+        if "unexplained" in outcome:
+            print(f"survived, line {mutant.lines.start}:    {mutant.key}")
+            passed = False
+    for key in recorded:
+        print(f"stale record, because the mutant is killed or no longer exists:    {key}")
+    return passed and not recorded
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("scripts/mutate", description=__doc__)
+    parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"{', '.join(TARGETS)} (default: all)")
+    parser.add_argument("--resume", action="store_true", help="test only new mutants and unexplained survivors")
+    parser.add_argument("--tests", nargs="+", metavar="PATH", help="run these tests instead of the target's")
+    parser.add_argument("-j", "--jobs", type=int, default=os.cpu_count(), help="how many mutants run concurrently")
+    options = parser.parse_args()
+    if unknown := set(options.targets) - TARGETS.keys():
+        parser.error(f"unknown target: {', '.join(unknown)}")
+    _RESULTS.mkdir(parents=True, exist_ok=True)
+    started = time.monotonic()
+    table: dict[str, Counter[str]] = {}
+    passed = [_mutate(name, options, table) for name in options.targets or TARGETS]
+    print(f"\n{'module':36}", *(f"{column:>11}" for column in _COLUMNS))
+    for module, counts in {**table, "total": sum(table.values(), Counter())}.items():
+        print(f"{module:36}", *(f"{counts[column]:11}" for column in _COLUMNS))
+    print(f"{time.monotonic() - started:.0f} s, {sum(os.times()[:4]):.0f} s of CPU time")
+    return 0 if all(passed) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
