@@ -23,6 +23,7 @@ from ..clients.report import Report
 from ..identity.records import Entity
 from ..mounts.layout import ROOT, Namespace
 from ..mounts.mounts import MountEntry
+from ..requests.further import may_below
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
@@ -176,13 +177,14 @@ async def _report(req: CoreRequest, months: Iterable[Counter[Group]], limit: int
 
 
 def _visible(req: CoreRequest, ids: Iterable[str]) -> dict[str, Namespace]:
-    """The namespaces of which that of the request may know, by id: itself and those below. The root also knows which of
-    ``ids`` were deleted."""
+    """The namespaces of which that of the request may know, by id: itself, and those below in which the token's
+    policies allow the same request. The root also knows which of ``ids`` were deleted."""
     here, namespaces = req.tenant.namespace, req.tenant.namespaces
     known = {each.id: each for each in (here, *namespaces.below(here, deep=True))}
+    visible = {id_: each for id_, each in known.items() if may_below(req, each.path)}
     if here.id == ROOT.id:
-        known = {id_: known.get(id_) or Namespace(id_, f'deleted namespace "{id_}"') for id_ in ids} | known
-    return known
+        visible |= {id_: Namespace(id_, f'deleted namespace "{id_}"') for id_ in ids if id_ not in known}
+    return visible
 
 
 async def _origins(req: CoreRequest, namespaces: Iterable[Namespace]) -> dict[str, MountEntry]:
@@ -202,9 +204,11 @@ async def _exported(req: CoreRequest, first: Month, last: Month) -> AsyncIterato
     """The clients of a period, with all that is known about them."""
     namespaces: dict[str, Namespace] = {}
     mounts: Mapping[str, MountEntry] = {}
+    checked = set[str]()
     async for client in ledger.between(req.tenant.store, first, last):
-        if client.namespace not in namespaces:
-            namespaces = _visible(req, [*namespaces, client.namespace])
+        if client.namespace not in checked:
+            checked.add(client.namespace)
+            namespaces = _visible(req, checked)
             mounts = await _origins(req, namespaces.values())
         if client.namespace in namespaces:
             yield await _row(req, client, namespaces[client.namespace], mounts.get(client.accessor))

@@ -159,3 +159,28 @@ async def test_the_export_names_every_client(counting):
     assert rows["entity"]["entity_name"] == "'=cmd()"  # no formula
     with pytest.raises(InvalidRequest, match="format"):
         await export(counting, format="xml")
+
+
+@pytest.mark.parametrize("rule", ['path "hr/*" { capabilities = ["deny"] }', ""])
+async def test_reports_omit_namespaces_in_which_the_token_may_not_request_them(counting, rule):
+    for name, user in (("hr", "eve"), ("shop", "sam")):
+        await counting.call("update", f"sys/namespaces/{name}")
+        await counting.call("update", f"{name}/sys/auth/people", {"type": "userpass"})
+        await counting.call("update", f"{name}/auth/people/users/{user}", {"password": "x"})
+        login = await counting.call("update", f"{name}/auth/people/login/{user}", {"password": "x"}, token="")
+        await use(counting, login.auth["client_token"], namespace=f"{name}/")
+    paths = ("*",) if rule else (f"{ACTIVITY}*", f"shop/{ACTIVITY}*")
+    await counting.policy("audit", rule + "".join(f'\npath "{p}" {{ capabilities = ["read", "sudo"] }}' for p in paths))
+    token = await counting.token(["audit"])
+
+    async def namespaces(path):
+        report = (await counting.call("read", path, token=token)).data
+        return {each["namespace_path"] for each in report["by_namespace"]} - {""}
+
+    response = await counting.call("read", f"{ACTIVITY}/export", token=token)
+    rows = [orjson.loads(line) async for line in response.stream]
+    assert {row["entity_alias_name"] for row in rows} - {""} == {"sam"}
+    assert await namespaces(f"{ACTIVITY}/monthly") == {"shop/"}
+    assert "eve" in await export(counting)
+    counting.clock.now = parse_rfc3339("2026-11-01T12:00:00Z")
+    assert await namespaces(ACTIVITY) == {"shop/"}
