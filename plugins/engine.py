@@ -37,6 +37,9 @@ _ANYTHING = "{path:path}"
 _HANDLE = "/pb.Backend/HandleRequest"
 _START = "start a plugin after the unseal"
 _NO_STORAGE = cast(View, None)  # the plugin has its own connection for it
+_CSP = "Content-Security-Policy"
+_SANDBOX = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"
+"""Gives a plugin's HTML pages an origin of their own, so that their scripts cannot read the token of the web UI."""
 _log = logging.getLogger(__name__)
 Ask = Callable[[str, bytes], Awaitable[Message]]
 
@@ -186,17 +189,25 @@ class PluginEngine(HostedEngine):
             async with self._storage.request(req.storage) as number:
                 response = await self._handle(req, req.op, {}, number=number)
         except CaveauError as error:
-            self._allow_headers(error.response)
+            self._restrict_headers(req, error.response)
             raise
-        self._allow_headers(response)
+        self._restrict_headers(req, response)
         if response is not None and response.auth is not None:
             response.auth.internal = {**response.auth.internal, "issue_time": self.clock.time()}
         return response
 
-    def _allow_headers(self, response: Response | None) -> None:
-        if response is not None and response.headers:
-            allowed = {name.lower() for name in self.system.allowed_headers()}
-            response.headers = {name: text for name, text in response.headers.items() if name.lower() in allowed}
+    def _restrict_headers(self, req: Request, response: Response | None) -> None:
+        """Keep only the headers that the mount allows, and none with which the plugin could obtain a token."""
+        if response is None or (not response.headers and response.body is None):
+            return
+        allowed = {name.lower() for name in self.system.allowed_headers()}
+        if req.client is not None and 300 <= response.status < 400:
+            allowed.discard("location")  # Vault's clients send their token again when they follow a redirect
+        headers = {name: text for name, text in response.headers.items() if name.lower() in allowed}
+        if response.body is not None or "content-type" in map(str.lower, headers):
+            own = [headers.pop(name) for name in [*headers] if name.lower() == _CSP.lower()]
+            headers[_CSP] = ", ".join([*own, _SANDBOX])  # browsers enforce every policy in the list
+        response.headers = headers
 
     async def _handle(
         self, req: Request, op: str, more: Mapping[int, Value], lease: Lease | None = None, number: str = ""
@@ -263,3 +274,29 @@ class PluginEngine(HostedEngine):
         if self._started:  # the program has ended, and with it all that it was doing
             await self._roll_back(guest.ask, immediate=True)
         self._started = True
+
+
+class RevokeOnlyEngine(PluginEngine):
+    """A stored mount of a plugin that its namespace may not use. It rejects all requests and renewals with ``denial``.
+    The plugin is started only to revoke leases, so that the credentials it has issued do not stay valid."""
+
+    def __init__(self, context: Context, program: Program, programs: Programs, denial: str) -> None:
+        super().__init__(context, program, programs)
+        self._denial = denial
+
+    async def setup(self, storage: View) -> None:
+        raise InvalidRequest(self._denial)
+
+    async def resume(self, storage: View) -> None:
+        if self.context.active:
+            _log.error("the mount %s is out of service: %s", self.context.mount_point, self._denial)
+
+    def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
+        raise Unavailable(self._denial)
+
+    async def _handle(
+        self, req: Request, op: str, more: Mapping[int, Value], lease: Lease | None = None, number: str = ""
+    ) -> Response | None:
+        if op != "revoke":
+            raise Unavailable(self._denial)
+        return await super()._handle(req, op, more, lease, number)

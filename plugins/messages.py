@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import binascii
 import hashlib
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import lru_cache
@@ -126,7 +127,8 @@ async def decoded_reply(reply: Message, op: str, *, public: bool = False) -> Res
     data = await _mapping(found.raw(3)) if found else None
     text = data.get("error") if data else None
     headers = found and {each.text(1): ", ".join(each.message(2).texts(1)) for each in found.messages(7)}
-    if reply.has(2) or (text and set(data or ()) <= {"error", "data"}):
+    logs_in = found is not None and found.has(2)  # then any error counts, so that a failed login creates no token
+    if reply.has(2) or (text and (logs_in or set(data or ()) <= {"error", "data"})):
         problem = decoded_error(
             reply.message(2) if reply.has(2) else None, str(text or ""), answered=found is not None, public=public
         )
@@ -172,6 +174,8 @@ def decoded_error(
 def _make_raw(response: Response, data: Mapping[str, Any]) -> None:
     """The plugin has written the body itself."""
     content_type, body, status = (data.get(name) for name in _RAW)
+    if not re.fullmatch(r"[2-5]\d\d", str(status or 200)):
+        raise PluginFailed("the plugin has sent an invalid HTTP status")
     raw = str(body or "").encode()
     with suppress(binascii.Error):  # otherwise it was a text
         raw = base64.b64decode(raw, validate=True)

@@ -24,6 +24,8 @@ from .rpc import Handler
 T = TypeVar("T")
 U = TypeVar("U")
 _NOTES = "wal/"
+_READ_ERROR, _WRITE_ERROR = 2, 1
+"""The field for the error in the replies to List and Get, and in those to Put and Delete."""
 
 
 class PluginStorage:
@@ -71,7 +73,7 @@ class PluginStorage:
 
     async def _list(self, request: Message) -> bytes:
         prefix = request.text(1)
-        found = await self._reply(lambda view: view.list(prefix), lambda keys: keys)
+        found = await self._reply(lambda view: view.list(prefix), lambda keys: keys, _READ_ERROR)
         if isinstance(found, bytes):
             return found
         return written({1: [name for name in found if prefix + name not in self._finished]})
@@ -83,6 +85,7 @@ class PluginStorage:
         return await self._reply(
             lambda view: view.get(key),
             lambda value: b"" if value is None else written({1: written({1: key, 2: value})}),
+            _READ_ERROR,
         )
 
     async def _put(self, request: Message) -> bytes:
@@ -93,21 +96,23 @@ class PluginStorage:
             view.put(key, value)
 
         self._finished.pop(key, None)
-        return await self._reply(put, lambda _: b"")
+        return await self._reply(put, lambda _: b"", _WRITE_ERROR)
 
     async def _delete(self, request: Message) -> bytes:
         key = request.text(1)
         if key.startswith(_NOTES) and (number := rpc.answering.get()) in self._answering:
             self._finished[key] = number
             return b""
-        return await self._reply(lambda view: _delete(view, {key}), lambda _: b"")
+        return await self._reply(lambda view: _delete(view, {key}), lambda _: b"", _WRITE_ERROR)
 
-    async def _reply(self, work: Callable[[View], Awaitable[T]], encode: Callable[[T], U]) -> U | bytes:
+    async def _reply(
+        self, work: Callable[[View], Awaitable[T]], encode: Callable[[T], U], error_field: int
+    ) -> U | bytes:
         """The encoded result of ``work``, or the error that the plugin gets instead."""
         try:
             return encode(await self._system.transact(work))
         except CaveauError as error:
-            return written({2: str(error) or type(error).__name__})
+            return written({error_field: str(error) or type(error).__name__})
 
 
 async def _delete(view: View, keys: set[str]) -> None:

@@ -290,7 +290,9 @@ class ServerConfig:
     """*no effect yet*: entities and groups stay in their namespace"""
     namespaces_with_server_credentials: tuple[str, ...] = directive(STRINGS, (), example='["team", "ops/eu"]')
     """[namespaces](namespaces.md#credentials-for-clouds) whose mounts may use the server's own credentials for
-    clouds, such as `["team"]`; `"*"` for all"""
+    clouds, and external plugins, such as `["team"]`; `"*"` for all"""
+    plugins_for_all_namespaces: tuple[str, ...] = directive(STRINGS, (), example='["kerberos"]')
+    """names of [external plugins](vault-plugins.md#namespaces) that every namespace may use"""
     # Vault 2 needs a token unless this says otherwise; older versions, and so we, need none unless it is set.
     enable_unauthenticated_access: tuple[str, ...] | None = directive(
         STRINGS, None, example='["generate-root"]', reloads=True

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ...framework import Auth, Params, Response
-from ...framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors
+from ...framework.errors import CaveauError, InvalidCredentials, InvalidRequest, MultipleErrors
 from ...framework.limits import lesser
 from ...framework.messages import NOTHING
 from ...framework.metrics import Counter
@@ -31,7 +31,15 @@ _LIMITS, _NAMES = tuple(_BUCKETS), tuple(_BUCKETS.values())
 
 
 async def log_in(req: CoreRequest, response: Response) -> None:
-    """Create the token for a login, or ask for a second factor. Raises InvalidRequest."""
+    """Create the token for a login, or ask for a second factor. Raises InvalidRequest, and CaveauError if the engine
+    may not return ``auth`` here."""
+    if not req.incoming.outcome.login:
+        raise CaveauError(
+            f"the engine at {req.mount.point} returned auth, which only the login path of an auth method may do"
+        )
+    if response.status >= 400:  # the engine reports a failure in a response of its own
+        response.auth = None
+        return
     auth: Auth = response.auth
     role = await admit_lease(req, login=True) if req.tenant.core.quotas.limits_leases else ""
     profile = None

@@ -58,7 +58,8 @@ class MountSystem:
             raise InvalidRequest(f"there is no password policy {policy!r}") from None
 
     async def database_plugin(self, name: str, version: str, *, new: bool = False) -> Any:
-        return await self.tenant.namespaces.plugins.database(self.tenant.store, name, version, new=new)
+        tenant = self.tenant
+        return await tenant.namespaces.plugins.database(tenant.store, tenant.namespace.path, name, version, new=new)
 
     async def external_key(self, reference: str) -> ExternalKey:
         return await self.tenant.external_keys.open(self.tenant.store, self.point, reference)

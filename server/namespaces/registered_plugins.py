@@ -37,6 +37,7 @@ class RegisteredPlugins:
             config.plugin_file_uid,
             config.plugin_file_permissions,
         )
+        self._config = config
         self._programs: Programs | None = None
         if config.plugin_directory:
             hide_memory()  # programs run as the same user
@@ -69,21 +70,42 @@ class RegisteredPlugins:
             program, programs = await self._found(listed, version)
         except InvalidRequest as error:
             return Mount(entry, OutOfService(context, str(error)), prefix, version=version)
-        from ...plugins.engine import engine
+        from ...plugins.engine import PluginEngine, RevokeOnlyEngine
 
-        return Mount(entry, engine(program, programs)(context), prefix, version=version, sha256=program.sha256)
+        denial = self._denial(context.namespace, entry.type)
+        engine = (
+            RevokeOnlyEngine(context, program, programs, denial) if denial else PluginEngine(context, program, programs)
+        )
+        return Mount(entry, engine, prefix, version=version, sha256=program.sha256)
 
-    async def database(self, view: ReadView, name: str, version: str, *, new: bool) -> tuple[Program, Programs] | None:
-        """The program that manages databases, and those that run. None if no program is registered with this name.
+    def _denial(self, namespace: str, name: str) -> str:
+        """Return why a namespace may not use the plugin ``name``, or "" if it may. A plugin runs as the server's user
+        on the server's machine, so nothing keeps it from using the server's cloud identity for whoever configures it.
+        """
+        if self._config.allows_server_credentials(namespace) or name in self._config.plugins_for_all_namespaces:
+            return ""
+        return (
+            f"the namespace {namespace} may not use the external plugin {name}, which could use the server's own "
+            "credentials. The server's operator can allow it with plugins_for_all_namespaces or "
+            "namespaces_with_server_credentials"
+        )
+
+    async def database(
+        self, view: ReadView, namespace: str, name: str, version: str, *, new: bool
+    ) -> tuple[Program, Programs, str] | None:
+        """The program that manages databases, those that run, and why ``namespace`` may not use it ("" if it may). None
+        if no program is registered with this name.
 
         If the server has a plugin with the same name, it is None for connections without a version. ``new``: whether
         the connection can still get one. Raises InvalidRequest."""
         listed = await catalog.find(view, "database", name)
         own = await asyncio.to_thread(plugins.find, "database", name)
-        if listed is None or (own is not None and (version == plugins.OWN_VERSION or not (version or new))):
+        denial = self._denial(namespace, name)
+        may_choose = new and not denial
+        if listed is None or (own is not None and (version == plugins.OWN_VERSION or not (version or may_choose))):
             return None
         chosen = listed.choose("" if listed.pinned is not None else normalized(version))
-        return None if own is not None and not chosen else await self._found(listed, chosen)
+        return None if own is not None and not chosen else (*await self._found(listed, chosen), denial)
 
     async def _found(self, listed: catalog.Listed, version: str) -> tuple[Program, Programs]:
         return await asyncio.to_thread(lambda: (self.directory.program(listed, version), self.programs))

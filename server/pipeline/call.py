@@ -13,6 +13,7 @@ from ..mounts.mounts import Mount
 from ..namespaces.tenant import Tenant
 from ..requests.request import AfterCommit, CoreRequest, Incoming
 from ..tokens.tokens import TokenEntry
+from .passthrough import passthrough_headers
 
 WRITES: Final = frozenset({"create", "update", "patch"})
 _CHANGES: Final = WRITES | {"delete"}
@@ -51,7 +52,5 @@ class Call:
             req.after_commit = hooks
             req.intents = self.intents
         if passed := mount.entry.config.passthrough_request_headers:
-            req.headers = {
-                name: value for header in passed if (value := incoming.headers.get(name := header.lower())) is not None
-            }
+            req.headers = passthrough_headers(incoming, passed, needs_token=self.needs_token)
         return req

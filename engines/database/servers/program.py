@@ -39,8 +39,9 @@ class ProgramServer(DatabaseServer):
     username_template = '{{printf "v-%s-%s-%s" (.DisplayName | truncate 20) (.RoleName | truncate 20) (random 20)}}'
     """For the names in client certificates."""
 
-    def __init__(self, details: Mapping[str, Any], program: Program, programs: Programs) -> None:
-        self._details = dict(details)
+    def __init__(self, details: Mapping[str, Any], program: Program, programs: Programs, denial: str = "") -> None:
+        """``denial``: why the namespace may not use the plugin. It then only deletes users, to revoke their leases."""
+        self._details, self._denial = dict(details), denial
         self._program, self._programs = program, programs
         self.version = program.version
         self._instance = _Instance(program, programs, self._details)
@@ -98,6 +99,7 @@ class ProgramServer(DatabaseServer):
         await self._ask("DeleteUser", request)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        self._check_allowed()
         change = written({1: credential.public_key or credential.password, 2: _commands(statements)})
         which = 4 if credential.public_key else 2
         request: dict[int, Value] = {1: username, which: change, 5: _type(credential)}
@@ -115,7 +117,13 @@ class ProgramServer(DatabaseServer):
         await wait_at_most(_CLOSE_SECONDS, self._unused)
         await self._instance.close()
 
+    def _check_allowed(self) -> None:
+        if self._denial:
+            raise InvalidRequest(self._denial)
+
     async def _ask(self, method: str, request: Mapping[int, Value], secret: str = "") -> Message:
+        if method != "DeleteUser":
+            self._check_allowed()
         async with self._root_change:
             self._uses += 1
             self._unused.clear()
@@ -129,6 +137,7 @@ class ProgramServer(DatabaseServer):
     async def _try(self, details: Mapping[str, Any], *, verify: bool) -> Mapping[str, Any]:
         """Return the settings as the program wants them to be stored. Raises Undone if it refuses them. With
         ``verify``, it also connects to the database."""
+        self._check_allowed()
         instance = _Instance(self._program, self._programs, details, verify=verify)
         try:
             await instance.start()

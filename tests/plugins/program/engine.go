@@ -312,6 +312,13 @@ func fail(ctx context.Context, _ *logical.Request, data *framework.FieldData) (*
 		return nil, logical.ErrUnsupportedOperation
 	case "coded":
 		return nil, logical.CodedError(http.StatusTeapot, "no coffee")
+	case "auth":
+		return &logical.Response{Auth: &logical.Auth{Policies: []string{"admin"}}}, nil
+	case "redirect":
+		return &logical.Response{
+			Headers: map[string][]string{"Location": {"http://127.0.0.1:1/"}},
+			Data:    map[string]any{logical.HTTPStatusCode: 307, logical.HTTPContentType: "text/plain"},
+		}, nil
 	case "exit":
 		os.Exit(3)
 	case "hang":

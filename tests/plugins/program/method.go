@@ -103,6 +103,15 @@ func lookAhead(_ context.Context, _ *logical.Request, data *framework.FieldData)
 
 func (m *method) login(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
 	name, password := data.Get("name").(string), data.Get("password").(string)
+	// Failed logins that return auth nevertheless.
+	switch unwanted := (&logical.Auth{Policies: []string{"admin"}}); name {
+	case "go-error":
+		return &logical.Response{Auth: unwanted}, logical.ErrPermissionDenied
+	case "error-field":
+		return &logical.Response{Auth: unwanted, Data: map[string]any{"error": "denied", "attempts": 1}}, nil
+	case "error-status":
+		return &logical.Response{Auth: unwanted, Data: map[string]any{logical.HTTPStatusCode: 401}}, nil
+	}
 	found, err := load(ctx, req.Storage, name)
 	if err != nil {
 		return nil, err

@@ -150,7 +150,70 @@ async def test_a_mount_of_a_plugin_that_is_no_longer_registered(server, program)
     await server.call("read", "rooms/counts")
 
 
-async def test_namespaces_use_what_the_root_namespace_has_registered(server, program):
+@pytest.fixture
+async def restart(directory):
+    """Starts a server with the store of another one and these settings."""
+    started = []
+
+    async def start(old, **config):
+        await old.seal()
+        new = Server(old.store, plugin_directory=str(directory), **config)
+        new.root, new.keys = old.root, old.keys
+        await new.unseal()
+        started.append(new)
+        return new
+
+    yield start
+    for server in started:
+        await server.seal()
+
+
+async def test_a_namespace_cannot_use_plugins_unless_the_operator_allows_it(server, program, directory):
+    await register(server, program)
+    await register(server, program, "auth/guests")
+    await register(server, program, "database/folder", version="v1.0.0")
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "team/sys/mounts/database", {"type": "database"})
+    for path, data in {
+        "sys/mounts/rooms": {"type": "rooms"},
+        "sys/auth/guests": {"type": "guests"},
+        "database/config/files": {"plugin_name": "folder", "folder": str(directory), "verify_connection": False},
+    }.items():
+        with pytest.raises(InvalidRequest, match="may not use the external plugin"):
+            await server.call("update", f"team/{path}", data)
+
+
+@pytest.mark.slow
+async def test_stored_mounts_of_a_denied_plugin_keep_their_data_and_only_revoke(server, program, directory, restart):
+    await register(server, program)
+    await register(server, program, "database/folder", version="v1.0.0")
+    await asyncio.to_thread((directory / "root").write_text, "first")
+    server = await restart(server, namespaces_with_server_credentials=("team",))
+    await server.call("update", "sys/namespaces/team")
+    connection = {"folder": str(directory), "username": "root", "password": "first", "allowed_roles": "*"}
+    for path, data in {
+        "sys/mounts/rooms": {"type": "rooms"},
+        "rooms/room/x": {"floor": 1},
+        "sys/mounts/database": {"type": "database"},
+        "database/config/files": {"plugin_name": "folder", **connection},
+        "database/roles/app": {"db_name": "files"},
+    }.items():
+        await server.call("update", f"team/{path}", data)
+    issued = {path: await server.call("read", path) for path in ("team/rooms/key/x", "team/database/creds/app")}
+
+    server = await restart(server)
+    for path, response in issued.items():
+        with pytest.raises(CaveauError, match="may not use the external plugin"):
+            await server.call("read", path)
+        await server.call("update", "team/sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert not await asyncio.to_thread((directory / issued["team/database/creds/app"].data["username"]).exists)
+
+    server = await restart(server, plugins_for_all_namespaces=("rooms",))
+    assert (await server.call("list", "team/rooms/room")).data["keys"] == ["x"]
+
+
+async def test_namespaces_use_what_the_root_namespace_has_registered(server, program, restart):
+    server = await restart(server, plugins_for_all_namespaces=("rooms",))
     await register(server, program)
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/mounts/rooms", {"type": "rooms"}, namespace="team/")

@@ -1,0 +1,84 @@
+"""An external plugin gets no token, cannot have one created, and learns when the store fails."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+import pytest_asyncio
+from caveau.framework.errors import CaveauError, StoreError
+from caveau.plugins.engine import engine
+from caveau.plugins.guest import Programs
+from caveau.server.mounts.mounts import MountEntry
+from caveau.server.namespaces.mount_system import MountSystem
+from caveau.tests.plugins.building import rooms
+from caveau.tests.server.harness import Server, enable
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+
+@pytest.fixture(scope="module")
+def programs():
+    return {"rooms": rooms(), "guests": rooms("auth")}
+
+
+@pytest_asyncio.fixture(loop_scope="module", scope="module")
+async def server(programs):
+    server = await Server().start()
+    running = Programs()
+    server.core.own_engines |= {name: engine(program, running) for name, program in programs.items()}
+    entry = MountEntry.new("rooms/", "rooms").tuned(
+        passthrough_request_headers=("Authorization", "X-Vault-Token", "X-Other"),
+        allowed_response_headers=("Location",),
+    )
+    await enable(server.tenant, entry)
+    await enable(server.tenant, MountEntry.new("guests/", "guests", "auth"))
+    yield server
+    await server.seal()
+
+
+async def token_count(server):
+    return len((await server.call("list", "auth/token/accessors")).data["keys"])
+
+
+async def test_a_plugin_never_receives_the_token(server):
+    headers = {"authorization": f"Bearer {server.root}", "x-vault-token": server.root, "x-other": "1"}
+    request = (await server.call("read", "rooms/request", headers=headers)).data
+    assert request["headers"] == {"X-Other": ["1"]}
+    assert server.root not in str(request)
+
+
+async def test_a_secrets_plugin_cannot_have_a_token_created(server):
+    with pytest.raises(CaveauError, match="only the login path of an auth method"):
+        await server.call("read", "rooms/fail/auth")
+    assert await token_count(server) == 1
+
+
+@pytest.mark.parametrize("failure", ["go-error", "error-field", "error-status"])
+async def test_a_login_with_an_error_creates_no_token(server, failure):
+    with contextlib.suppress(CaveauError):
+        response = await server.call("update", f"auth/guests/login/{failure}", token="")
+        assert (response.status, response.auth) == (401, None)
+    assert await token_count(server) == 1
+
+
+async def test_a_plugin_cannot_redirect_a_client_with_its_token(server):
+    assert "Location" not in (await server.call("read", "rooms/fail/redirect")).headers
+
+
+async def test_a_page_of_a_plugin_does_not_share_the_origin_of_the_ui(server):
+    policy = (await server.call("read", "rooms/plan")).headers["Content-Security-Policy"]
+    assert policy.startswith("sandbox")
+    assert "allow-same-origin" not in policy
+
+
+@pytest.mark.parametrize("op", ["update", "delete"])
+async def test_a_write_that_the_store_rejects_fails(server, monkeypatch, op):
+    await server.call("update", "auth/guests/guest/ann", {"password": "old"})
+
+    async def fail(*_):
+        raise StoreError("the disk is full")
+
+    monkeypatch.setattr(MountSystem, "transact", fail)
+    with pytest.raises(CaveauError, match="the disk is full"):
+        await server.call(op, "auth/guests/guest/ann", {"password": "new"})

@@ -1,0 +1,83 @@
+"""What an engine receives of the caller's credentials, and where it may return ``auth``."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+
+import pytest
+from caveau.framework import Auth, Engine, NoParams, Request, Response, read, update
+from caveau.framework.errors import CaveauError
+from caveau.server.mounts.mounts import MountEntry
+from caveau.tests.server.harness import Server, enable
+
+JWT = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln"
+HEADERS = ("Authorization", "Cookie", "X-Other", "X-Vault-MFA", "X-Vault-Token")
+
+
+class Curious(Engine):
+    """Shows its headers, and returns ``auth`` with and without a token."""
+
+    @read("headers")
+    async def headers(self, req: Request, p: NoParams) -> Response:
+        """Show the headers."""
+        return Response(data=dict(req.headers))
+
+    @read("public-headers", auth=False)
+    async def public_headers(self, req: Request, p: NoParams) -> Response:
+        """Show the headers."""
+        return Response(data=dict(req.headers))
+
+    @update("login", auth=False)
+    async def login(self, req: Request, p: NoParams) -> Response:
+        """Log in."""
+        return Response(auth=Auth(["admin"]))
+
+    @update("role")
+    async def role(self, req: Request, p: NoParams) -> Response:
+        """Return a token where none is expected."""
+        return Response(auth=Auth(["admin"]))
+
+
+@pytest.fixture
+async def server():
+    server = await Server().start()
+    server.core.own_engines["curious"] = Curious
+    for entry in (MountEntry.new("curious/", "curious"), MountEntry.new("curious/", "curious", "auth")):
+        await enable(server.tenant, entry.tuned(passthrough_request_headers=HEADERS))
+    return server
+
+
+async def received(server, path, name, value, token):
+    return (await server.call("read", f"curious/{path}", token=token, headers={name: value})).data.get(name)
+
+
+@pytest.mark.parametrize("path", ["headers", "public-headers"])
+@pytest.mark.parametrize("params", [{}, {"id": "chosen by/hand"}, {"type": "batch"}])
+async def test_no_header_with_the_token_reaches_an_engine(server, path, params):
+    await server.policy("reader", 'path "curious/*" { capabilities = ["read"] }')
+    token = await server.token(["reader"], **params)
+    for name, value in (
+        ("x-vault-token", token),
+        ("x-vault-mfa", "totp:123456"),
+        ("authorization", f"Bearer {token}"),
+        ("authorization", f"Basic {b64encode(f'user:{token}'.encode()).decode()}"),
+        ("cookie", f"a=b; token={token.replace('.', '%2E').replace(' ', '%20')}"),
+        ("x-other", f"[{token}]"),
+        ("x-other", f"another={server.root}"),
+    ):
+        assert await received(server, path, name, value, token) is None, value
+
+
+async def test_credentials_for_the_engine_itself_are_passed_on(server):
+    for value in ("Negotiate YIIC", f"Bearer {JWT}", "Basic dXNlcjpwYXNz", "Basic é"):
+        assert await received(server, "headers", "authorization", value, server.root) == value
+    assert await received(server, "headers", "cookie", "session=1", server.root) == "session=1"
+    assert await received(server, "public-headers", "authorization", f"Bearer {JWT}", JWT) == f"Bearer {JWT}"
+
+
+async def test_only_the_login_path_of_an_auth_method_creates_a_token(server):
+    for path in ("curious/login", "curious/role", "auth/curious/role"):
+        with pytest.raises(CaveauError, match="only the login path of an auth method"):
+            await server.call("update", path)
+    assert len((await server.call("list", "auth/token/accessors")).data["keys"]) == 1
+    assert "admin" in (await server.call("update", "auth/curious/login", token="")).auth["policies"]
