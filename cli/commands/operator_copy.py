@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
@@ -38,14 +39,15 @@ def copy(run: Invocation) -> int:
             client.entries("sys/mounts")  # a wrong address or token is no reason to try again
     problems: list[str] = []
     try:
-        asyncio.run(_copy(old, run.client, [mount.strip("/") for mount in run.args], problems))
+        mounts = [mount.strip("/") for mount in run.args]
+        asyncio.run(_copy(old, run.client, mounts, problems, widens=run.flags.on("allow-lost-restrictions")))
     finally:  # also after an interruption, because the next run does not name everything again
         if problems:
             terminal.error("\nNot copied:\n" + "\n".join(f"  {problem}" for problem in sorted(problems)))
     return 2 if problems else run.say("Success! Everything is copied.")
 
 
-async def _copy(old: Client, new: Client, mounts: Collection[str], problems: list[str]) -> None:
+async def _copy(old: Client, new: Client, mounts: Collection[str], problems: list[str], *, widens: bool) -> None:
     """Copy everything, or only some mounts. Adds what could not be copied, and why, to ``problems``."""
     from ...server.apply.api import Refused
     from ..copying.everything import copy_namespace
@@ -53,7 +55,7 @@ async def _copy(old: Client, new: Client, mounts: Collection[str], problems: lis
     from ..http_api import HttpApi
 
     apis = [HttpApi(client) for client in (old, new)]
-    servers = Servers(*apis)
+    servers = Servers(*apis, allow_lost_restrictions=widens, may_export=_ExportConsent())
     servers.problems = problems
     try:
         await copy_namespace(servers, mounts)
@@ -64,6 +66,23 @@ async def _copy(old: Client, new: Client, mounts: Collection[str], problems: lis
             api.close()
 
 
+class _ExportConsent:
+    """Warns before a transit key is made exportable on the old server. On a terminal, it also asks once."""
+
+    def __init__(self) -> None:
+        self._agreed: bool | None = None
+        self._asking = asyncio.Lock()  # several keys are copied concurrently
+
+    async def __call__(self, key: str) -> bool:
+        async with self._asking:
+            if self._agreed is not False:
+                terminal.warn(f"Warning: copying {key} makes it exportable on the old server, which cannot be undone.")
+            if self._agreed is None:
+                question = "Make this and all other transit keys exportable?"
+                self._agreed = not sys.stdin.isatty() or await asyncio.to_thread(terminal.agreed, question)
+            return self._agreed
+
+
 COPY = Command(
     "copy", copy,
     "Copies everything from a server of Vault or OpenBao to the one in VAULT_ADDR: secrets, keys, roles, users,\n"
@@ -72,10 +91,13 @@ COPY = Command(
     "    $ VAULT_FROM_TOKEN=... caveau operator copy -from=https://old.example.com:8200\n"
     "    $ VAULT_FROM_TOKEN=... caveau operator copy -from=https://old.example.com:8200 secret auth/userpass\n\n"
     "Both tokens must be allowed to do everything, like root tokens. Run again, the command copies what has changed.\n"
-    "It deletes nothing. Keys of transit engines become exportable on both servers, which cannot be undone.\n\n"
-    "If something could not be copied, the command lists it at the end, and exits with code 2.",
+    "It deletes nothing. Transit keys may have to become exportable on the old server, which cannot be undone. The\n"
+    "command warns before that, and asks first on a terminal.\n\n"
+    "At the end, it lists what could not be copied and every field that the new server dropped, and then exits with\n"
+    "code 2. It does not copy an object that would lose a restriction, such as the expiration of a policy.",
     usage="[options] [MOUNT...]", arity=None,
     flags=(
+        Flag("allow-lost-restrictions", "bool", "Also copy objects that allow more on the new server."),
         Flag("from", "string", "Address of the old server."),
         Flag("from-token-file", "string", "File with the token for the old server, instead of VAULT_FROM_TOKEN."),
     ),

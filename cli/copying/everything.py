@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from functools import partial
 
+from ...server.apply.api import Refused
 from ...server.apply.description import Description
 from ...server.apply.owned import OWN_TYPES
 from ..http_api import HttpApi
@@ -14,9 +16,11 @@ from .oidc import copy_oidc
 from .plugins import copy_plugins
 from .remaining import copy_remaining
 from .second_factors import copy_second_factors
-from .servers import Data, Mount, NotCopied, Servers, differs
+from .servers import Data, Mount, NotCopied, RestrictionLost, Servers, differs
 
 _LOCKOUT = "user_lockout_"
+_COMMENT = re.compile(r"^\s*(#|//).*", re.MULTILINE)
+_CONTROL_GROUP = re.compile(r'\bcontrol_group"?\s*[={:]')
 
 
 async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
@@ -25,6 +29,7 @@ async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
     if unknown := set(only) - mounts.keys():
         raise NotCopied(f"the old server has no mount at {', '.join(sorted(unknown))}")
     present = await _mounts(servers.new)
+    await servers.description()
     if not (only or servers.namespace):
         with servers.step("plugins"):
             await copy_plugins(servers)
@@ -52,6 +57,8 @@ async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
             with servers.step(path):
                 if path.startswith("auth/") and servers.missing_rules:
                     raise NotCopied(f"its logins could lack a second factor without {servers.missing_rules[0]}")
+                if path.startswith("auth/") and servers.missing_denials:
+                    raise NotCopied(f"its logins could gain access without {servers.missing_denials[0]}")
                 await copy_mount(servers, _described(path, mounts[path]))
     with servers.step("other settings"):
         copied = [path for path, mount in mounts.items() if mount["accessor"] in servers.ids]
@@ -84,13 +91,17 @@ async def enable(servers: Servers, path: str, mount: Data, present: Data | None)
     """Make the new server have a mount with the settings of the old one. ``present``: what it has there."""
     if _kind(mount) in OWN_TYPES and _kind(mount) != "token":
         return
+    place = f"sys/mounts/{path}/tune"
     if present is None:
-        await servers.put(f"sys/{path}" if path.startswith("auth/") else f"sys/mounts/{path}", mount)
-        if not (mount.get("config") or {}).get("user_lockout_config"):
+        created_at = f"sys/{path}" if path.startswith("auth/") else f"sys/mounts/{path}"
+        await servers.send(created_at, mount)
+        config = dict(mount.get("config") or {})
+        has_lockout = config.pop("user_lockout_config", None)  # Vault accepts it only when the mount is tuned
+        await servers.verify(place, config, await servers.present(place), partial(servers.new.delete, created_at))
+        if not has_lockout:
             return
     elif _kind(present) != _kind(mount):
         raise NotCopied(f"the new server has a mount of type {_kind(present)} there")
-    place = f"sys/mounts/{path}/tune"
     settings = await servers.get(place)
     if _kind(mount) == "token":
         settings.pop("token_type", None)  # it is fixed there
@@ -99,7 +110,7 @@ async def enable(servers: Servers, path: str, mount: Data, present: Data | None)
     if differs(settings, await servers.present(place)):
         # Lockouts after failed logins are shown by other names than they are written.
         lockout = {name.removeprefix("user_"): value for name, value in settings.items() if name.startswith(_LOCKOUT)}
-        await servers.put(place, settings | ({"user_lockout_config": lockout} if lockout else {}))
+        await servers.put(place, settings, hidden={"user_lockout_config": lockout} if lockout else {})
 
 
 async def _copy_shared(servers: Servers) -> None:
@@ -119,10 +130,33 @@ async def _copy_policy(servers: Servers, path: str) -> None:
     if path == "sys/policies/acl/root":  # it has no text
         return
     policy, present = await servers.get(path), await servers.present(path)
-    if differs(policy, present):
-        # Some policies can only be changed by requests that name the present version; -1 stands for none.
-        cas = {"cas": present.get("version", -1)} if policy.get("cas_required") or present.get("cas_required") else {}
-        await servers.put(path, policy | cas)
+    if not differs(policy, present):
+        return
+    # Some policies can only be changed by requests that name the present version; -1 stands for none.
+    cas = {"cas": present.get("version", -1)} if policy.get("cas_required") or present.get("cas_required") else {}
+    rules = _COMMENT.sub("", policy.get("policy", ""))
+    try:
+        if _CONTROL_GROUP.search(rules) and not await _enforces_control_groups(servers.new):
+            if not servers.allow_lost_restrictions:
+                raise RestrictionLost(["control_group"])
+            servers.report(path, "it allows more than before, without control_group")
+        await servers.put(path, policy, hidden=cas)
+    except (RestrictionLost, Refused):
+        # Leaving the policy out would widen access too, for those whose other policies allow what it denies.
+        if '"deny"' in rules and not servers.allow_lost_restrictions:
+            servers.missing_denials.append(f"{servers.namespace}{path}")
+        raise
+
+
+async def _enforces_control_groups(server: HttpApi) -> bool:
+    """Vault without Enterprise stores a policy with a control group, but grants its requests without approval."""
+    try:
+        await server.write("sys/control-group/request", {"accessor": "none"})  # this only queries a status
+    except Refused as error:
+        if not error.status:
+            raise
+        return error.status == 400 and "enterprise" not in str(error)
+    return True
 
 
 async def _copy_namespaces(servers: Servers) -> None:

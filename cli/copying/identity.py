@@ -43,7 +43,7 @@ async def _create(servers: Servers, kind: str) -> None:
     present = {*(await _by_id(servers.new, kind)).values()}
 
     async def create(path: str) -> None:
-        await servers.put(f"identity/{kind}", _only(await servers.get(path), *_CREATED_WITH[kind]))
+        await servers.send(f"identity/{kind}", _only(await servers.get(path), *_CREATED_WITH[kind]))
 
     async def missing() -> AsyncIterator[str]:
         for id, name in (await _by_id(servers.old, kind)).items():
@@ -74,8 +74,11 @@ async def _copy_alias(servers: Servers, kind: str, alias: Data, present: list[Da
     if alias["mount_accessor"] not in servers.ids:
         return  # the new server does not have this auth method
     alias = servers.ids.renamed_in(alias)
-    if all(differs(alias, each) for each in present):
-        await servers.put(f"identity/{kind}-alias", alias)
+    if not all(differs(alias, each) for each in present):
+        return
+    if alias_id := (await servers.send(f"identity/{kind}-alias", alias)).get("id"):
+        path = f"identity/{kind}-alias/id/{alias_id}"
+        await servers.verify(path, alias, await servers.present(path))
 
 
 def _only(data: Data, *names: str) -> Data:

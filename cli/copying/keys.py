@@ -26,16 +26,19 @@ async def copy_transit_key(servers: Servers, mount: Mount, path: str) -> None:
         raise NotCopied("the key has other versions on the new server")
     if not new or new["latest_version"] < old["latest_version"]:
         if not (backup := await _stored_backup(servers, mount, name)):
-            await servers.old.write(f"{path}/config", {"exportable": True, "allow_plaintext_backup": True})
+            if not (old["exportable"] and old["allow_plaintext_backup"]):
+                if servers.may_export is not None and not await servers.may_export(f"{servers.namespace}{path}"):
+                    raise NotCopied("it would have to become exportable on the old server")
+                await servers.old.write(f"{path}/config", {"exportable": True, "allow_plaintext_backup": True})
             backup = (await servers.old.read(f"{mount.path}/backup/{name}") or {})["backup"]
         before = {each: (new or old)[each] for each in ("exportable", "allow_plaintext_backup")}
         backup = _with(backup, **before)
-        await servers.put(f"{mount.path}/restore/{name}", {"backup": backup, "force": bool(new)})
+        await servers.send(f"{mount.path}/restore/{name}", {"backup": backup, "force": bool(new)})
         for number in _HMAC_TYPES if old["type"] == "hmac" else ():
             if await _is_hmac(servers, path):
                 break
             backup = _with(backup, type=number)
-            await servers.put(f"{mount.path}/restore/{name}", {"backup": backup, "force": True})
+            await servers.send(f"{mount.path}/restore/{name}", {"backup": backup, "force": True})
     await servers.update(f"{path}/config", {key: old[key] for key in _KEY_SETTINGS if key in old}, shown_at=path)
 
 
@@ -83,7 +86,8 @@ async def import_pki(servers: Servers, mount: Mount) -> None:
     for issuer in issuers:  # again, because an issuer's chain can name others
         with servers.noting(f"{mount.path}/issuer/{issuer}"):
             shown = await servers.get(f"{mount.path}/issuer/{issuer}")
-            settings = {name: value for name, value in shown.items() if not name.startswith("revocation_time")}
+            revocation = ("revoked", "revocation_time")  # see revoke_pki
+            settings = {name: value for name, value in shown.items() if not name.startswith(revocation)}
             if not settings.get("issuer_name"):  # Vault shows it so, but refuses to write it
                 settings.pop("issuer_name", None)
             await servers.update(f"{mount.path}/issuer/{servers.ids.renamed(issuer)}", settings)
@@ -108,13 +112,13 @@ async def revoke_pki(servers: Servers, mount: Mount) -> None:
             if issuer.get("revoked"):
                 issuers.add(issuer["certificate"].strip())
                 if not (await servers.present(there)).get("revoked"):
-                    await servers.put(f"{there}/revoke", {})
+                    await servers.send(f"{there}/revoke", {})
     folder = f"{mount.path}/certs/revoked"
     for serial in sorted({*await servers.names(folder)} - {*await servers.new.list(folder)}):
         with servers.noting(f"{mount.path}/cert/{serial}"):
             certificate = (await servers.get(f"{mount.path}/cert/{serial}"))["certificate"]
             if certificate.strip() not in issuers:
-                await servers.put(f"{mount.path}/revoke", {"certificate": certificate})
+                await servers.send(f"{mount.path}/revoke", {"certificate": certificate})
 
 
 async def import_ssh(servers: Servers, mount: Mount) -> None:
@@ -146,7 +150,7 @@ async def _import_ssh_key(servers: Servers, mount: Mount, issuer: Mapping[str, A
     key = {name: issuer[name] for name in ("private_key", "public_key")}
     try:
         path = f"{mount.path}/issuers/import"
-        made = await servers.put(path, key | {"issuer_name": issuer["name"], "set_default": default})
+        made = await servers.send(path, key | {"issuer_name": issuer["name"], "set_default": default})
         return str(made["issuer_id"])
     except Refused as error:
         if not error.unsupported:
@@ -155,5 +159,5 @@ async def _import_ssh_key(servers: Servers, mount: Mount, issuer: Mapping[str, A
         raise NotCopied("Vault has only one key for each mount")
     present = (await servers.present(f"{mount.path}/config/ca")).get("public_key") or ""
     if present.strip() != key["public_key"].strip():
-        await servers.put(f"{mount.path}/config/ca", key)
+        await servers.send(f"{mount.path}/config/ca", key)
     return ""

@@ -126,7 +126,8 @@ async def _copy_with_secrets(servers: Servers, mount: Mount, path: str, hidden: 
         raise NotCopied(f"without its {' and '.join(hidden.names)}: {reason}") from None
     stored |= stored.get("LDAP") or {}
     secrets = {name: stored.get(name) or stored.get(there) for name, there in hidden.names.items()}
-    await servers.put(path, written(shown) | {name: _text(name, value) for name, value in secrets.items() if value})
+    texts = {name: _text(name, value) for name, value in secrets.items() if value}
+    await servers.put(path, written(shown), hidden=texts, written=written)
 
 
 def _text(name: str, secret: Any) -> Any:
@@ -185,13 +186,13 @@ _GIVEN: Final[dict[str, Written]] = {
 
 async def _copy_database(servers: Servers, mount: Mount, path: str) -> None:
     stored = await servers.raw(f"{mount.storage}/config/{path.rpartition('/')[2]}")
-    await servers.put(path, stored["connection_details"] | {
+    await servers.put(path, {
         "plugin_name": stored["plugin_name"],
         "allowed_roles": stored["allowed_roles"],
         "password_policy": stored.get("password_policy"),
         "root_rotation_statements": stored.get("root_credentials_rotate_statements"),
-        "verify_connection": False,
-    })  # fmt: skip
+    }, hidden=stored["connection_details"] | {"verify_connection": False},
+       written=partial(as_written, "database/config/{}"))  # fmt: skip
 
 
 async def _copy_rabbitmq(servers: Servers, mount: Mount) -> None:
@@ -200,7 +201,7 @@ async def _copy_rabbitmq(servers: Servers, mount: Mount) -> None:
     with servers.noting(path):
         connection = await servers.raw(f"{mount.storage}/config/connection")
         if connection.get("connection_uri"):
-            await servers.put(path, connection | {"verify_connection": False})
+            await servers.send(path, connection | {"verify_connection": False})
 
 
 async def _copy_approle(servers: Servers, mount: Mount, path: str) -> None:
@@ -219,7 +220,8 @@ async def _copy_aws_logins(servers: Servers, mount: Mount) -> None:
 async def _copy_crl(servers: Servers, mount: Mount, path: str) -> None:
     """Copy a list of revoked certificates. The server downloads it again, if it did so before."""
     if url := ((await servers.get(path)).get("cdp") or {}).get("url"):
-        await servers.update(path, {"url": url})
+        if url != ((await servers.present(path)).get("cdp") or {}).get("url"):
+            await servers.send(path, {"url": url})
     elif not await servers.present(path):
         raise NotCopied("servers do not show such lists. Upload it again, or revoked certificates can log in")
 

@@ -14,4 +14,4 @@ async def copy_plugins(servers: Servers) -> None:
         path, version = f"sys/plugins/catalog/{each['type']}/{each['name']}", each.get("version")
         with servers.noting(f"{path} {version or ''}".strip()):
             shown = await servers.old.read(path, {"version": version} if version else None) or {}
-            await servers.put(path, {name: shown[name] for name in _FIELDS if shown.get(name)})
+            await servers.send(path, {name: shown[name] for name in _FIELDS if shown.get(name)})

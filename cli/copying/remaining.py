@@ -67,10 +67,10 @@ async def _copy_headers(servers: Servers) -> None:
             old, new = [(await server.read(path, {"multivalue": "true"}) or {}).get("values")
                         for server in (servers.old, servers.new)]  # fmt: skip
             if old != new:
-                await servers.put(path, {"values": old})
+                await servers.send(path, {"values": old})
     path = "sys/config/auditing/request-headers"
     present = (await servers.present(path)).get("headers") or {}
     for name, settings in ((await servers.get(path)).get("headers") or {}).items():
         if settings != present.get(name):
             with servers.noting(f"{path}/{name}"):
-                await servers.put(f"{path}/{name}", settings)
+                await servers.put(f"{path}/{name}", settings, written=lambda shown: next(iter(shown.values())))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from base64 import b64encode
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 
 from .servers import Data, NotCopied, Servers, differs
 
@@ -79,7 +80,9 @@ async def _copy_method(servers: Servers, old_id: str, method: Data, new_id: str)
     settings |= dict.fromkeys(hidden, _UNSET)
     if kind == "pingid":
         settings["settings_file_base64"] = _settings_file(settings)
-    made = (await servers.put(f"{_METHODS}/{kind}", settings))["method_id"]
+    made = (await servers.send(f"{_METHODS}/{kind}", settings))["method_id"]
+    path = f"{_METHODS}/{kind}/{made}"
+    await servers.verify(path, _settings(method), await servers.present(path), partial(servers.new.delete, path))
     servers.ids.add(old_id, made)
     if hidden:
         raise NotCopied(

@@ -27,6 +27,7 @@ async def copy_kv(servers: Servers, mount: str, version: str) -> None:
     secrets = _secrets(servers, f"{mount}/metadata", present)
     await servers.each(lambda path: _copy_versions(servers, mount, path, present), secrets)
     await servers.new.write(f"{mount}/config", config)
+    await servers.verify(f"{mount}/config", config, await servers.present(f"{mount}/config"))
 
 
 async def _secrets(servers: Servers, folder: str, present: set[str]) -> AsyncIterator[str]:
@@ -46,7 +47,7 @@ async def _secrets(servers: Servers, folder: str, present: set[str]) -> AsyncIte
 async def _copy_value(servers: Servers, path: str, present: Container[str]) -> None:
     data, there = await servers.old.read(path) or {}, servers.ids.renamed(path)
     if there not in present or data != await servers.new.read(there):
-        await servers.put(there, data)
+        await servers.send(there, data)
 
 
 async def _copy_versions(servers: Servers, mount: str, path: str, present: Container[str]) -> None:
@@ -64,7 +65,7 @@ async def _copy_versions(servers: Servers, mount: str, path: str, present: Conta
     for version in range(copied + 1, latest + 1):
         data = await _content(servers.old, mount, name, version)
         body = {"options": {"cas": version - 1}, "data": {} if data is None else data}
-        await servers.put(f"{mount}/data/{to}", body)
+        await servers.send(f"{mount}/data/{to}", body)
         if data is None:  # it was deleted, but the next version keeps its number
             await servers.new.write(f"{mount}/destroy/{to}", {"versions": [version]})
     await _set(servers, there, settings, new, exists=bool(new or latest))
@@ -75,7 +76,7 @@ async def _set(servers: Servers, path: str, settings: Data, present: Data, *, ex
     if exists and not differs(settings, _NO_SETTINGS | present):
         return present
     number = present.get("current_metadata_version", 0)
-    await servers.put(path, settings | {"metadata_cas": number})
+    await servers.put(path, settings, hidden={"metadata_cas": number})
     return present | settings | {"current_metadata_version": number + 1}
 
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from ...framework.adoption import restricts
 from ...server.apply.api import AT_ONCE, Refused
 from ...server.apply.compare import same
 from ...server.apply.description import Description
@@ -16,10 +15,10 @@ from ...server.apply.objects import Plain
 from ...server.apply.owned import names
 from .. import values
 from ..http_api import HttpApi
+from . import dropped
 from .caveau_storage import folder_as_caveau, read_as_vault
 
 _UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
-_NO_LIMIT = "permit"  # for example in not_after_bound of roles for certificates
 _COUNTED = ("version", "modified")  # the server sets them itself, for policies
 _OLD_NAMES = ("bound_cidrs", "explicit_max_ttl", "max_ttl", "num_uses", "period", "policies", "ttl")
 """Servers show such a setting of a role also as ``token_...``. If both are written, the old name can lose its value."""
@@ -31,6 +30,16 @@ Written = Callable[[Data], Data]
 
 class NotCopied(Exception):
     """Something cannot be copied. The message says why."""
+
+
+class RestrictionLost(NotCopied):
+    """An object is not copied, because it would allow more on the new server."""
+
+    def __init__(self, fields: Collection[str]) -> None:
+        super().__init__(
+            f"it would allow more on the new server, which does not keep {', '.join(sorted(fields))}. To copy it "
+            "anyway, use -allow-lost-restrictions"
+        )
 
 
 class Mount(NamedTuple):
@@ -75,15 +84,23 @@ class Ids:
 class Servers:
     """A namespace on both servers. ``written``, ``problems`` and ``missing_rules`` are shared by all namespaces."""
 
-    def __init__(self, old: HttpApi, new: HttpApi) -> None:
+    def __init__(
+        self, old: HttpApi, new: HttpApi, *, allow_lost_restrictions: bool = False,
+        may_export: Callable[[str], Awaitable[bool]] | None = None,
+    ) -> None:  # fmt: skip
+        """``may_export`` is called with the path of a transit key before it is made exportable on the old server."""
         self.old = old
         self.new = new
+        self.allow_lost_restrictions = allow_lost_restrictions
+        self.may_export = may_export
         self.ids = Ids()
         self.written: list[str] = []
         self.read: set[str] = set()  # what was asked of the old server in this namespace
         self.problems: list[str] = []
         self.missing_rules: list[str] = []
         """Paths of rules for second factors that could not be copied. Without them, no auth methods are copied."""
+        self.missing_denials: list[str] = []
+        """Paths of policies with deny rules that could not be copied. Without them, no auth methods are copied."""
         self._description: Description | None = None
         self.known: Description | None = None  # what the new server has, once its mounts are there
         self._storage: tuple[str, bool] | None = None
@@ -94,6 +111,7 @@ class Servers:
         child = Servers(self.old.inside(path), self.new.inside(path))
         child.ids, child.written, child.problems = self.ids, self.written, self.problems
         child.missing_rules = self.missing_rules
+        child.allow_lost_restrictions, child.may_export = self.allow_lost_restrictions, self.may_export
         return child
 
     @property
@@ -129,35 +147,77 @@ class Servers:
         """What the new server has. ``{}`` if there is nothing."""
         return await Plain(self.new, path).read() or {}
 
-    async def put(self, path: str, data: Data) -> Data:
-        """Write to the new server. Returns the data of its answer."""
-        answer, _ = await self.new.send(path, data)
+    async def send(self, path: str, data: Data) -> Data:
+        """Write to the new server without reading back: a command, or data that it stores as it is, such as a secret.
+        Returns the data of its response."""
+        response, _ = await self.new.send(path, data)
         self.written.append(path)
-        if missing := await self._limits_unknown_at(path, data):
-            self.problems.append(f"{self.namespace}{path}: it allows more than before, without {', '.join(missing)}")
-        return answer
+        return response
 
-    async def _limits_unknown_at(self, path: str, data: Data) -> list[str]:
-        """The names of settings that restrict something and are unknown to the new server. It ignores them, often
-        without a warning. OpenBao describes some paths with the settings of others, so what it shows counts, too."""
-        limits = {name for name, value in data.items() if value and value != _NO_LIMIT and restricts(name)}
-        if not limits or self.known is None:
-            return []
-        known = self.known.fields(path) or self.known.fields(self.known.template(path))
-        missing = limits - known.keys() if known else None
-        return sorted(missing - (await self.present(path)).keys()) if missing else []
+    async def put(
+        self, path: str, data: Data, *, shown_at: str = "", hidden: Data | None = None, written: Written = dict
+    ) -> None:
+        """Write an object to the new server, read it back, and report the fields that the server dropped.
+
+        ``shown_at``: where to read it, if not at ``path``. ``hidden``: more fields, which servers never show.
+        ``written`` converts what the server shows to the form of ``data``. Raises RestrictionLost, and leaves the
+        object as it was, if the server would not keep one of its restrictions."""
+
+        async def read() -> Data:
+            shown = await self.present(shown_at or path)
+            return written(shown) if shown else {}
+
+        before, body = await read(), data | (hidden or {})
+        if target_fields := dropped.described_fields(self.known, path, data):
+            lost = dropped.unknown(self._in_effect(path, data), before, target_fields)
+            restrictions = {name for name in lost if dropped.is_restriction(name, data[name])}
+            if restrictions and not self.allow_lost_restrictions:
+                raise RestrictionLost(restrictions)
+        await self.send(path, body)
+
+        async def undo() -> None:
+            if before:
+                await self.new.write(path, body | {name: before[name] for name in data if name in before})
+            else:
+                await self.new.delete(path)
+
+        await self.verify(path, data, await read(), undo)
+
+    async def verify(
+        self, path: str, data: Data, shown: Data, undo: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
+        """Report the fields of ``data`` that were dropped, given what the new server has ``shown`` after the write. If
+        one of them is a restriction, call ``undo`` and raise RestrictionLost."""
+        target_fields = dropped.described_fields(self.known, path, data)
+        lost = dropped.unknown(self._in_effect(path, data), shown, target_fields) | dropped.not_applied(data, shown)
+        restrictions = {name for name in lost if dropped.is_restriction(name, data[name])}
+        note = ""
+        if restrictions and undo is not None and not self.allow_lost_restrictions:
+            try:
+                await undo()
+            except Refused as error:
+                note = f". Remove it from the new server, because the write could not be undone: {error}"
+            else:
+                raise RestrictionLost(restrictions)
+        if restrictions:
+            self.report(path, f"it allows more than before, without {', '.join(sorted(restrictions))}{note}")
+        if others := lost - restrictions:
+            self.report(path, f"the new server dropped {', '.join(sorted(others))}")
+
+    def _in_effect(self, path: str, data: Data) -> Data:
+        return dropped.settings_in_effect(data, dropped.described_fields(self._description, path, data))
 
     async def update(self, path: str, data: Data, shown_at: str = "") -> None:
         """Write ``data`` unless the new server already has it. ``shown_at``: where to read it, if not at ``path``."""
         if differs(data, await self.present(shown_at or path)):
-            await self.put(path, data)
+            await self.put(path, data, shown_at=shown_at)
 
     async def copy(self, path: str, written: Written = lambda data: data) -> None:
         """Copy an object."""
         if data := await self.get(path):
             present = await self.present(path)
             if not present or differs(written(data), written(present)):
-                await self.put(path, written(data))
+                await self.put(path, written(data), written=written)
 
     async def raw(self, path: str) -> Data:
         """What the old server's storage has at ``path``: with passwords and keys, which no other endpoint shows.
@@ -198,6 +258,10 @@ class Servers:
 
     # -- progress ----------------------------------------------------------------------------------
 
+    def report(self, path: str, problem: str) -> None:
+        """Add a line to the list that the command prints at the end."""
+        self.problems.append(f"{self.namespace}{path}: {problem}")
+
     @contextmanager
     def noting(self, path: str) -> Iterator[None]:
         """Go on after the block if a server refuses something in it, and note why ``path`` was not copied."""
@@ -206,9 +270,9 @@ class Servers:
         except (Refused, NotCopied) as e:
             if isinstance(e, Refused) and not e.status:  # there was no answer, so there will be none for others
                 raise
-            self.problems.append(f"{self.namespace}{path}: {e}")
+            self.report(path, str(e))
         except KeyError as e:  # for example because it was deleted a moment ago
-            self.problems.append(f"{self.namespace}{path}: the answer of the server lacks {e}")
+            self.report(path, f"the answer of the server lacks {e}")
 
     @contextmanager
     def step(self, what: str) -> Iterator[None]:

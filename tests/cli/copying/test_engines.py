@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import json
 
+import pytest
 from caveau.cli.client import Client, Settings
 from caveau.cli.copying.everything import enable
 from caveau.cli.copying.plugins import copy_plugins
-from caveau.cli.copying.servers import Servers
+from caveau.cli.copying.servers import RestrictionLost, Servers
 from caveau.cli.http_api import HttpApi
 from caveau.cli.transport import parse_address
 from caveau.server.apply.description import Description
@@ -45,12 +46,33 @@ class Ignoring(Old):
 
 def test_a_role_that_allows_more_than_before_is_reported():
     shown = {"auth/approle/role/web": {"bound_cidrs": ["::1"]}}
-    servers = Servers(HttpApi(Old({})), HttpApi(Ignoring(shown)))
+    servers = Servers(HttpApi(Old({})), HttpApi(Ignoring(shown)), allow_lost_restrictions=True)
     written = {"requestBody": {"content": {"application/json": {"schema": {"properties": {"policies": {}}}}}}}
     servers.known = Description({"paths": {"/auth/approle/role/{name}": {"post": written}}})
     role = {"allowed_days": ["monday"], "bound_to": "", "bound_cidrs": ["::1"], "color": "red"}
     asyncio.run(servers.put("auth/approle/role/web", role))
-    assert servers.problems == ["auth/approle/role/web: it allows more than before, without allowed_days"]
+    assert servers.problems == [
+        "auth/approle/role/web: it allows more than before, without allowed_days",
+        "auth/approle/role/web: the new server dropped color",
+    ]
+
+
+class Forgetting(Old):
+    """Describes no fields, and stores everything except ``max_ttl``."""
+
+    def write(self, path, data, **_):
+        self.answers[path] = {name: value for name, value in data.items() if name != "max_ttl"}
+
+    def delete(self, path):
+        del self.answers[path]
+
+
+@pytest.mark.parametrize("before", [{}, {"roles/web": {"policies": ["reader"]}}])
+def test_a_write_is_undone_if_reading_it_back_shows_a_lost_restriction(before):
+    new = Forgetting(dict(before))
+    with pytest.raises(RestrictionLost, match="does not keep max_ttl"):
+        asyncio.run(Servers(HttpApi(Old({})), HttpApi(new)).put("roles/web", {"policies": ["admin"], "max_ttl": 60}))
+    assert new.answers == before
 
 
 def test_the_longest_lifetime_of_tokens_is_copied():
@@ -61,6 +83,7 @@ def test_the_longest_lifetime_of_tokens_is_copied():
     class New(Old):
         def write(self, path, data, **_):
             written.append((path, data))
+            self.answers[path] |= data
             return {}
 
     servers = Servers(HttpApi(Old({place: shown})), HttpApi(New({place: {**shown, "max_lease_ttl": 2764800}})))

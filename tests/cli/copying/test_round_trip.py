@@ -158,7 +158,7 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
             copied = caveau("operator", "copy", f"-from={second.address}")
             missing = ("aws", "gcp", "ldap", "radius") if server is others[1] else ()
             problems = [f"  auth/{name}: plugin not found in the catalog: {name}" for name in missing]
-            assert copied.err.splitlines()[2:] == problems
+            assert [line for line in copied.err.splitlines() if line.startswith("  ")] == problems
             there = connected(server.address, server.token)
             assert used(there, ciphertext) == since
             there.write("auth/approle/role/web/custom-secret-id", {"secret_id": "another-secret-of-web"})

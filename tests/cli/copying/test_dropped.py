@@ -1,0 +1,77 @@
+"""``operator copy`` to a real Vault, which ignores restrictions that it does not have."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from caveau.cli.client import opened
+from caveau.tests.peers import VAULT, caveau_server, vault_server
+
+from .test_round_trip import connected
+
+pytestmark = [
+    pytest.mark.peer,
+    pytest.mark.slow,
+    pytest.mark.skipif(not Path(VAULT).exists(), reason=f"there is no Vault at {VAULT}"),
+]
+
+READ = 'path "secret/%s" {\n capabilities = ["read"]\n %s\n}'
+APPROVAL = """control_group = {
+  factor "boss" {
+    controlled_capabilities = ["read"]
+    identity {
+      group_names = ["bosses"]
+      approvals = 1
+    }
+  }
+}"""
+RESTRICTED = {
+    "sys/policies/acl/visit": ("expiration", {"policy": READ % ("a", ""), "ttl": "1h"}),
+    "sys/policies/acl/approved": ("control_group", {"policy": READ % ("a", APPROVAL)}),
+    "sys/policies/acl/team": (
+        "allow_slashes_in_identity_templates",
+        {"policy": READ % ("{{identity.entity.name}}", ""), "allow_slashes_in_identity_templates": False},
+    ),
+    "auth/approle/role/pinned": ("token_strictly_bind_ip", {"token_strictly_bind_ip": True}),
+}
+
+
+def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypatch):
+    with caveau_server() as source, vault_server() as target:
+        old, new = (connected(each.address, each.token) for each in (source, target))
+        for variable, value in (("ADDR", target.address), ("TOKEN", target.token), ("FROM_TOKEN", source.token)):
+            monkeypatch.setenv(f"VAULT_{variable}", value)
+        old.write("sys/auth/approle", {"type": "approle"})
+        old.write("sys/mounts/transit", {"type": "transit"})
+        old.write("transit/keys/app", {})
+        old.write("sys/policies/acl/guarded", {"policy": READ % ("a", ""), "cas_required": True, "cas": -1})
+        for path, (_, data) in RESTRICTED.items():
+            old.write(path, data)
+
+        def copy(*flags, **how):
+            return caveau("operator", "copy", f"-from={source.address}", *flags, **how)
+
+        first = copy(typed="n\n")
+        assert first.code == 2
+        for path, (field, _) in RESTRICTED.items():
+            assert f"{path}: it would allow more on the new server, which does not keep {field}." in first.err
+            assert new.read(path) is None
+        assert "sys/policies/acl/guarded: the new server dropped cas_required\n" in first.err
+        assert new.read("sys/policies/acl/guarded")
+        assert "copying transit/keys/app makes it exportable" in first.err
+        assert not opened(old.read("transit/keys/app"))["exportable"]
+
+        # Without this policy, the roles would be allowed what it denies.
+        old.write("sys/policies/acl/banned", {"policy": 'path "secret/a" { capabilities = ["deny"] }', "ttl": "1h"})
+        old.write("auth/approle/role/web", {"token_policies": "guarded,banned"})
+        second = copy()
+        assert "auth/approle: its logins could gain access without sys/policies/acl/banned" in second.err
+        assert new.read("auth/approle/role/web") is None
+        assert "copying transit/keys/app makes it exportable" in second.err
+        assert not opened(new.read("transit/keys/app"))["exportable"]
+
+        forced = copy("-allow-lost-restrictions")
+        for path, (field, _) in RESTRICTED.items():
+            assert f"{path}: it allows more than before, without {field}\n" in forced.err
+            assert new.read(path)
