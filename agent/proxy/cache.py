@@ -72,7 +72,7 @@ class LeaseCache:
 
     def get(self, key: bytes) -> Reply | None:
         entry = self._entries.get(key)
-        if entry is None:
+        if entry is None or self.clock() >= entry.plan.ends:  # ``renew`` may be waiting for another entry
             return None
         return entry.reply.from_cache(self.clock() - entry.kept)
 
@@ -82,6 +82,8 @@ class LeaseCache:
             return
         if path.startswith(("/v1/auth/token/revoke", "/v1/sys/leases/revoke", "/v1/sys/revoke")):
             self._revoked(path, token, body)
+            if path.startswith("/v1/auth/token/"):
+                self._copies.recheck()
             return
         if not self._keeps:
             return
@@ -100,7 +102,7 @@ class LeaseCache:
             reply, path, namespace, token, plan(now, ttl, ttl, True), ttl, now, lease, issued,
             str(auth.get("accessor") or ""),
         )  # fmt: skip
-        self._saved.put(_SAVED + key.hex(), _saved(entry))
+        self._saved.put(_SAVED + key.hex(), _saved(entry, now))
         _log.debug("kept an answer", extra=values(path=path))
 
     async def doubt(self, token: str) -> None:
@@ -129,6 +131,8 @@ class LeaseCache:
                 continue
             if not entry.plan.renews or not await self._renewed(entry):
                 self._evict([key])
+            elif self._entries.get(key) is entry:
+                self._saved.put(_SAVED + key.hex(), _saved(entry, self.clock()))  # with its new expiration time
 
     async def _renewed(self, entry: _Entry) -> bool:
         headers = _namespace(entry)
@@ -213,11 +217,13 @@ def _namespace(entry: _Entry) -> dict[str, str]:
     return {"X-Vault-Namespace": entry.namespace} if entry.namespace else {}
 
 
-def _saved(entry: _Entry) -> dict[str, Any]:
+def _saved(entry: _Entry, now: float) -> dict[str, Any]:
     """An entry as JSON. Times are in seconds since the epoch."""
     status, headers, body, _ = entry.reply
     reply = {"status": status, "headers": dict(headers), "body": body.decode("latin-1")}
-    return {**{name: getattr(entry, name) for name in _SAVED_FIELDS}, "reply": reply, "kept": time.time()}
+    offset = time.time() - now
+    times = {"kept": entry.kept + offset, "expires": entry.plan.ends + offset}
+    return {**{name: getattr(entry, name) for name in _SAVED_FIELDS}, "reply": reply, **times}
 
 
 def _restored(found: dict[str, Any], now: float) -> _Entry:
@@ -226,5 +232,7 @@ def _restored(found: dict[str, Any], now: float) -> _Entry:
     reply = found["reply"]
     answer = Reply(reply["status"], reply["headers"], reply["body"].encode("latin-1"))
     known = {name: found[name] for name in _SAVED_FIELDS if name in found}  # another version may have saved others
-    soon = Plan(now, True, now + found["first_ttl"])
+    # Older versions did not save the expiration time.
+    remaining = found["expires"] - time.time() if "expires" in found else found["first_ttl"]
+    soon = Plan(now, True, now + remaining)
     return _Entry(reply=answer, plan=soon, kept=now - age, **known)

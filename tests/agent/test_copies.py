@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import Mapping
 
 import pytest
+from caveau.agent.proxy.cache import LeaseCache
 from caveau.agent.proxy.copies import Copies
 from caveau.agent.proxy.upstream import Reply, Unreachable, key_of
+from caveau.agent.saved import Saved
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, until
 from caveau.tests.agent.test_proxy import asked, proxy
@@ -111,3 +114,103 @@ def test_a_load_balancer_without_a_server_does_not_end_a_copy() -> None:
     assert copies.get(KEY) is not None
     copies.offer(KEY, *REQUEST, Reply(404, {}, b'{"errors": []}'))  # it was deleted
     assert copies.get(KEY) is None
+
+
+class Clock:
+    now = 0.0
+
+    def __call__(self) -> float:
+        return self.now
+
+
+FOUND = Peer().found
+FAILED = Reply(500, {}, b'{"errors": ["the disk is full"]}')
+DENIED = Reply(403, {}, b'{"errors": ["1 error occurred:\\n\\t* permission denied"]}')
+
+
+def filled(send, *requests, lasts=True):
+    """A cache with an interval of a minute, its clock, and the keys of its copies. A request is a path and a token."""
+    copies, keys = Copies(send, 60, lasts), []
+    copies._clock = clock = Clock()
+    for path, token in requests:
+        keys.append(key_of("GET", path, {}, token, b""))
+        copies.offer(keys[-1], "GET", path, {}, token, b"", FOUND)
+    return copies, clock, keys
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_a_copy_that_cannot_be_refreshed_keeps_no_other_alive(hangs: bool) -> None:
+    denied = asyncio.Event()
+
+    async def send(method, target, *_):
+        if target == "/revoked":
+            denied.set()
+            return DENIED
+        if hangs:
+            await denied.wait()
+        return FAILED
+
+    copies, clock, (failing, revoked) = filled(send, ("/failing", "a"), ("/revoked", "b"))
+    clock.now = 61
+    async with asyncio.timeout(5):
+        await copies.refresh()
+    assert copies.get(revoked) is None
+    assert copies.get(failing) is not None
+
+
+async def test_a_rate_limit_does_not_extend_the_life_of_a_copy() -> None:
+    peer = Peer()
+    peer.answer = Reply(429, {}, b'{"errors": ["rate limit quota exceeded"]}')
+    copies, clock, (key,) = filled(peer.send, (SECRET, "a"))
+    for clock.now, kept in ((55, True), (61, False)):
+        await copies.refresh()
+        assert (copies.get(key) is not None) is kept
+
+
+def test_a_pessimistic_copy_expires_without_a_refresh() -> None:
+    copies, clock, (key,) = filled(Peer().send, (SECRET, "a"), lasts=False)
+    clock.now = 61
+    assert copies.get(key) is None
+
+
+async def test_a_revocation_through_the_agent_has_the_copies_checked_before_they_are_due() -> None:
+    peer = Peer()
+    peer.answer = DENIED
+    copies, _, (key,) = filled(peer.send, (SECRET, "child"))
+    cache = LeaseCache(peer.send, Saved(), copies, keeps=True)
+    cache.offer(b"", "/v1/auth/token/revoke-self", {}, "parent", b"", Reply(204, {}, b""))
+    await copies.refresh()
+    assert copies.get(key) is None
+
+
+def test_a_revoked_token_and_a_locked_namespace_get_no_copies(caveau: Server, home: Home) -> None:
+    caveau.seed({"secret/app": {"password": "first"}})
+    caveau.write("sys/namespaces/team", {})
+    caveau.write("team/sys/mounts/kv", {"type": "kv"})
+    caveau.write("team/kv/db", {"password": "other"})
+    reader = caveau.write("auth/token/create", {"policies": "root"})["auth"]["client_token"]
+    with proxy(caveau, home, token=CACHE % "") as address:
+        assert asked(address, SECRET, X_Vault_Token=reader)[0] == asked(address, "/v1/team/kv/db")[0] == 200
+        caveau.write("sys/namespaces/api-lock/lock/team", {})
+        assert asked(address, "/v1/team/kv/db")[0] == 503
+        caveau.write("auth/token/revoke", {"token": reader})
+        assert asked(address, "/v1/sys/mounts", X_Vault_Token=reader)[0] == 403
+        with caveau.failing(503, "secret/*"):
+            assert asked(address, SECRET, X_Vault_Token=reader)[0] == 503
+
+
+def test_a_restored_lease_is_not_returned_after_it_has_expired(monkeypatch: pytest.MonkeyPatch) -> None:
+    saved, peer = Saved(), Peer()
+    monkeypatch.setattr(saved, "put", saved.restored.__setitem__)
+
+    def restarted() -> LeaseCache:
+        return LeaseCache(peer.send, saved, Copies(peer.send, 0, True), keeps=True)
+
+    cache = restarted()
+    cache.use("own")
+    lease = Reply(200, {}, b'{"lease_id": "db/1", "lease_duration": 60, "renewable": true}')
+    cache.offer(b"key", "/v1/db/creds/app", {}, "own", b"", lease)
+    assert restarted().get(b"key") is not None
+    later = time.time() + 61
+    monkeypatch.setattr(time, "time", lambda: later)
+    assert restarted().get(b"key") is None
