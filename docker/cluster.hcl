@@ -15,3 +15,6 @@ listener "tcp" {
   address     = "0.0.0.0:8200"
   tls_disable = true
 }
+
+# generate-root and rekey require a token. If nobody can log in: docs/seal.md, "With or without a token".
+enable_unauthenticated_access = []

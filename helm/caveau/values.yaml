@@ -44,6 +44,10 @@ listenAddress: 0.0.0.0:8200
 # URL that clients are told; https://NAME.NAMESPACE.svc:8200 if empty.
 apiAddr: ""
 
+# What key shares authorize without a token: a list with "generate-root", "rekey", both or neither. If null, a new
+# installation requires a token for both, and an upgrade of an older one leaves both open.
+unauthenticatedAccess: null
+
 # More of the server's configuration, in HCL: docs/configuration.md. Without effect if server.*.config replaces all of it.
 extraConfig: |
   log_format = "json"

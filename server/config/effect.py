@@ -55,6 +55,21 @@ def without_effect(config: ServerConfig) -> Iterator[tuple[str, str]]:
             yield from _set(listener, ListenerConfig(), LISTENER, listener.origin)
 
 
+def unauthenticated_access_warning(config: ServerConfig) -> str:
+    """Return a warning if a listener serves generate-root or rekey without a token, and otherwise ""."""
+    served = {
+        "generate-root": any(not each.disable_unauthed_generate_root_endpoints for each in config.listeners),
+        "rekey": any(not each.disable_unauthed_rekey_endpoints for each in config.listeners),
+    }
+    names = [name for name, is_served in served.items() if is_served and not config.needs_token(name)]
+    if not names:
+        return ""
+    return (
+        f"anyone who can reach this server can start or cancel {' and '.join(names)} without a token, and key shares "
+        "alone complete the operation. To require a token, set enable_unauthenticated_access = []"
+    )
+
+
 def _unwise(config: ServerConfig, where: str) -> Iterator[str]:
     """Values that do not act as they say, or not safely."""
     if config.api_addr and not _URL.match(config.api_addr):

@@ -31,6 +31,7 @@ from ..config import (
     split_address,
     without_effect,
 )
+from ..config.effect import unauthenticated_access_warning
 from ..http.listeners import Listener
 from ..logs.logs import log_path
 from ..namespaces.registered_plugins import RegisteredPlugins
@@ -57,6 +58,7 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
     else:
         storage.check(root.add("Check Storage"), config)
     _seal(root, config, skip)
+    _unauthenticated_access(root.add("Check Unauthenticated Access"), config)
     _written_files(root.add("Check Log Files"), config)
     if config.plugin_directory:
         _plugins(root.add("Check Plugins"), config)
@@ -178,6 +180,14 @@ async def _try(seal: SealGroup) -> Mapping[str, str]:
         return (await seal.examine(wrapped)).failures
     finally:
         await seal.close()
+
+
+def _unauthenticated_access(found: Check, config: ServerConfig) -> None:
+    if warning := unauthenticated_access_warning(config):
+        # This is the server's default, so it must not fail the scripts that run diagnose before each start.
+        found.status, found.message, found.advisory = WARNING, f"{warning[0].upper()}{warning[1:]}.", True
+    else:
+        found.message = "generate-root and rekey require a token."
 
 
 def _written_files(found: Check, config: ServerConfig) -> None:

@@ -16,7 +16,8 @@ _WORSE = (SKIPPED, OK, WARNING, ERROR)
 
 @dataclass(slots=True)
 class Check:
-    """A check with its parts. ``advice`` says what to do."""
+    """A check with its parts. ``advice`` says what to do. An ``advisory`` check is shown, but does not change the
+    status of its parent, and so not the exit code."""
 
     name: str
     status: str = OK
@@ -24,6 +25,7 @@ class Check:
     advice: str = ""
     children: list[Check] = field(default_factory=list)
     time: float = field(default_factory=time.time)
+    advisory: bool = False
 
     def add(self, name: str, status: str = OK, message: str = "", advice: str = "") -> Check:
         child = Check(name, status, message, advice)
@@ -32,7 +34,7 @@ class Check:
 
     @property
     def worst(self) -> str:
-        return max((self.status, *(each.worst for each in self.children)), key=_WORSE.index)
+        return max((self.status, *(each.worst for each in self.children if not each.advisory)), key=_WORSE.index)
 
     def walk(self, depth: int = 0) -> Iterator[tuple[int, Check]]:
         yield depth, self

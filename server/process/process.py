@@ -25,6 +25,7 @@ from ...framework.storage import ExclusiveStore, Physical
 from ..cluster.role import Role
 from ..cluster.turns import Turns
 from ..config import ConfigError, ServerConfig
+from ..config.effect import unauthenticated_access_warning
 from ..runtime import memory
 from ..runtime.event_loop import loop_factory
 from ..telemetry.tracing import Tracing, tracing
@@ -73,6 +74,8 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
     sys.setswitchinterval(_SWITCH_SECONDS)
     try:
         start_logging(config)
+        if not dev and (warning := unauthenticated_access_warning(config)):
+            _log.warning("%s", warning)
         process = _Process(config, dev, _workers(config, dev))
         try:
             process.prepare()

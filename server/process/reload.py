@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from ..config import ConfigError, ServerConfig, load
 from ..config.directives import reloaded_settings
+from ..config.effect import unauthenticated_access_warning
 from ..logs import logs
 from ..logs.log_levels import LEVELS
 from .parts import check_audits
@@ -55,6 +56,8 @@ async def reload(
     except OSError as error:
         _log.error("reload: the log file cannot be opened: %s", error.strerror)
     core.config = replace(old, **reloaded_settings(new), audits=new.audits)
+    if (warning := unauthenticated_access_warning(core.config)) and warning != unauthenticated_access_warning(old):
+        _log.warning("reload: %s", warning)
     for listener in listeners:
         place = listener.config.type, listener.config.address
         changed = next((each for each in new.listeners if (each.type, each.address) == place), listener.config)

@@ -109,4 +109,7 @@ def _listener(config: ListenerConfig) -> dict[str, Any]:
     shown: dict[str, Any] = {"address": config.address, "tls_disable": config.tls_disable}
     if config.tls_acme_domains:  # who issues its certificate, for the page that helps devices to trust it
         shown["tls_acme_ca_directory"] = config.tls_acme_ca_directory
+    for name in ("disable_unauthed_generate_root_endpoints", "disable_unauthed_rekey_endpoints"):
+        if getattr(config, name):  # for the UI's warning about operations that need no token
+            shown[name] = True
     return shown

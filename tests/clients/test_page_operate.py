@@ -135,6 +135,7 @@ def test_an_engine_is_enabled_and_used(page, accessible):
 def test_the_server_is_sealed_in_an_emergency(page, accessible, page_data):
     page.click("Seal")
     page.sees("This server is unsealed")
+    page.sees("can start or cancel generate-root and rekey without a token")
     accessible()
     page.click("Seal the server")
     page.sees("Nobody can use it then")

@@ -48,3 +48,13 @@ def test_the_page_about_advisories_agrees_with_the_markers():
         for file, tests in NAMED.findall(cell)
         for test in re.findall(r"test_\w+", tests)
     }
+
+
+def test_every_example_configuration_requires_a_token_for_key_share_operations():
+    files = [*ROOT.glob("docker/*.hcl"), ROOT / "cli/setup/caveau.hcl"]
+    examples = [(file.name, file.read_text()) for file in files]
+    for page in (ROOT / "README.md", *ROOT.glob("docs/*.md")):
+        examples += [(page.name, block) for block in page.read_text().split("```")[1::2]]
+    complete = [(name, text) for name, text in examples if re.search(r'storage"?:? [{"].*listener', text, re.DOTALL)]
+    assert len(complete) > 10
+    assert [name for name, text in complete if not re.search(r'enable_unauthenticated_access"? ?[=:] \[\]', text)] == []

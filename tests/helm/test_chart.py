@@ -369,3 +369,19 @@ def test_commands_in_the_notes_exist(values, shown, capsys):
     commands = re.findall(r"-- caveau ([a-z ]+?)(?: -.*)?$", notes(values), re.M)
     assert commands == shown
     assert {main([*command.split(), "-h"]) for command in commands} == {0}
+
+
+@pytest.mark.parametrize(
+    ("values", "upgrade", "expected"),
+    [
+        (NONE, False, ()),
+        (TLS, True, None),
+        (TLS | {"unauthenticatedAccess": []}, True, ()),
+        (TLS | {"unauthenticatedAccess": ["generate-root"]}, True, ("generate-root",)),
+        (TLS | {"extraConfig": 'enable_unauthenticated_access = ["rekey"]'}, False, ("rekey",)),
+    ],
+)
+def test_only_new_installations_require_a_token_for_key_share_operations(values, upgrade, expected, tmp_path):
+    text = render(values, upgrade=upgrade)["ConfigMap/caveau"]["data"]["caveau.hcl"]
+    assert text.count("enable_unauthenticated_access") <= 1
+    assert config(text, tmp_path).enable_unauthenticated_access == expected

@@ -1,4 +1,28 @@
+{{/*
+The server's configuration. The chart adds enable_unauthenticated_access unless the user's own text sets it. An upgrade
+adds it only if the chart has written it before, so that nobody's way back to a root token changes unnoticed.
+*/}}
 {{- define "caveau.config" -}}
+{{- $config := include "caveau.baseConfig" . -}}
+{{- $marker := "# Set by the chart: see the value unauthenticatedAccess." -}}
+{{- $existing := lookup "v1" "ConfigMap" (include "caveau.namespace" .) (include "caveau.fullname" .) -}}
+{{- $managed := or .Release.IsInstall (contains $marker (dig "data" "caveau.hcl" "" $existing)) -}}
+{{- $chosen := kindIs "slice" .Values.unauthenticatedAccess -}}
+{{- $access := toJson (default list .Values.unauthenticatedAccess) -}}
+{{- if regexMatch "(?m)^[^#\n]*enable_unauthenticated_access" $config -}}
+{{- if $chosen }}{{ fail "unauthenticatedAccess: the configuration already sets enable_unauthenticated_access" }}{{ end -}}
+{{- $config -}}
+{{- else if hasPrefix "{" (trim $config) -}}
+{{- if $chosen }}{{ fail "unauthenticatedAccess: set enable_unauthenticated_access in your JSON configuration instead" }}{{ end -}}
+{{- $config -}}
+{{- else if or $chosen $managed -}}
+{{- printf "%s\n\n%s\nenable_unauthenticated_access = %s" $config $marker $access -}}
+{{- else -}}
+{{- $config -}}
+{{- end -}}
+{{- end }}
+
+{{- define "caveau.baseConfig" -}}
 {{- $given := include "caveau.given" . -}}
 {{- if $given -}}
 {{/* The members of the cluster are found by DNS: this needs no right to list pods. */}}

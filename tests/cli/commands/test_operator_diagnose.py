@@ -79,3 +79,21 @@ def test_validate_config_warns_of_addresses_that_this_machine_does_not_have(cave
     ran = caveau("operator", "validate-config", f"-config={config}")
     assert ran.code == 0
     assert "[ warning ] Check Addresses: " in ran.out
+
+
+@pytest.mark.parametrize(
+    ("top", "listener", "shown"),
+    [
+        ("", "", "can start or cancel generate-root and rekey without a token"),
+        ('enable_unauthenticated_access = ["rekey"]', "", "can start or cancel rekey without a token"),
+        ("", "disable_unauthed_rekey_endpoints = true", "can start or cancel generate-root without a token"),
+        ("enable_unauthenticated_access = []", "", "generate-root and rekey require a token"),
+    ],
+)
+def test_operations_without_a_token_are_named_but_do_not_fail_scripts(caveau, config, top, listener, shown):
+    config.write_text(config.read_text().replace("tls_disable", f"{listener}\n tls_disable") + top)
+    ran = caveau("operator", "diagnose", f"-config={config}", *CERTAIN)
+    (line,) = (line for line in ran.out.splitlines() if "Check Unauthenticated Access" in line)
+    assert shown in line
+    assert ("[ warning ]" in line) is ("without a token" in shown)
+    assert ran.code == 0

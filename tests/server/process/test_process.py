@@ -317,6 +317,13 @@ def test_sighup_reloads_certificates_level_headers_and_log_file(start, tmp_path,
     assert run.end() == 0
 
 
+@pytest.mark.parametrize("setting", ["", "enable_unauthenticated_access = []"])
+def test_the_log_warns_if_key_share_operations_need_no_token(start, tmp_path, setting):
+    run = start(config(tmp_path / "server.hcl", setting)).started()
+    assert run.end() == 0
+    assert ("generate-root and rekey without a token" in run.log) is (not setting)
+
+
 def test_sighup_lets_holders_of_key_shares_in_again(start, tmp_path):
     """They have lost every token, and the server needs one for a new root token."""
     file = tmp_path / "server.hcl"

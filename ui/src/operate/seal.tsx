@@ -8,6 +8,7 @@ import { Loaded, useLoaded } from "../parts/loaded";
 import { Risky } from "../parts/risky";
 import { Title } from "../parts/title";
 import type { SealStatus } from "../start/status";
+import { OpenOperations } from "./open-operations";
 import { SEAL } from "./paths";
 
 /** Closes the server, so that nobody can read anything until it is unsealed. */
@@ -26,6 +27,7 @@ export function Seal(): JSX.Element {
         text="Seal"
         about="A sealed server answers nobody. Its data is unreadable, even for whoever has the disk."
       />
+      <OpenOperations />
       <Loaded of={found}>
         {({ status, mayClose }) => {
           const byHand = !status.recovery_seal;
