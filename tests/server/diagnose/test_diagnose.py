@@ -63,7 +63,7 @@ def named(found: Check, name: str) -> list[Check]:
 
 
 def test_a_server_that_lacks_nothing(diagnosed):
-    found = diagnosed()
+    found = diagnosed(text="enable_unauthenticated_access = []")
     assert [(each.name, each.message) for _, each in found.walk() if each.status in ("warn", "error")] == []
     assert found.worst == "ok"
     assert named(found, "Check Autounseal Encryption")[0].status == "skipped"
