@@ -57,13 +57,13 @@ def mariadb() -> Iterator[MariaDb]:
     with tempfile.TemporaryDirectory(prefix="caveau-mariadb-") as name:
         home, server = Path(name), MariaDb(free_port(), Authority(Path(name)), is_mysql)
         own = server.authority.issue("server")
-        small = ["--user=root", f"--datadir={home}/data"]
+        # A server that starts deletes the temporary tables in its tmpdir, including those of another server.
+        small = ["--user=root", f"--datadir={home}/data", f"--tmpdir={home}"]
         small += ["--mysqlx=OFF"] if is_mysql else ["--innodb-log-file-size=4M"]
         new = ["--initialize-insecure"] if is_mysql else ["--skip-test-db", "--auth-root-authentication-method=normal"]
-        subprocess.run(
-            [install, "--no-defaults", *small, *new],
-            check=True, capture_output=True,
-        )  # fmt: skip
+        installed = subprocess.run([install, "--no-defaults", *small, *new], capture_output=True, text=True)
+        if installed.returncode:
+            raise RuntimeError(f"MariaDB could not create its data directory:\n{installed.stdout}{installed.stderr}")
         (home / "init.sql").write_text(
             f"CREATE USER caveau@'%' IDENTIFIED BY '{_PASSWORD}';\nGRANT ALL ON *.* TO caveau@'%' WITH GRANT OPTION;\n"
         )
