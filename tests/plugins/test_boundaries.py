@@ -41,6 +41,7 @@ async def token_count(server):
     return len((await server.call("list", "auth/token/accessors")).data["keys"])
 
 
+@pytest.mark.advisory("HCSEC-2026-07", "CVE-2026-4525")
 async def test_a_plugin_never_receives_the_token(server):
     headers = {"authorization": f"Bearer {server.root}", "x-vault-token": server.root, "x-other": "1"}
     request = (await server.call("read", "rooms/request", headers=headers)).data
@@ -54,6 +55,7 @@ async def test_a_secrets_plugin_cannot_have_a_token_created(server):
     assert await token_count(server) == 1
 
 
+@pytest.mark.advisory("CVE-2026-46405")
 @pytest.mark.parametrize("failure", ["go-error", "error-field", "error-status"])
 async def test_a_login_with_an_error_creates_no_token(server, failure):
     with contextlib.suppress(CaveauError):

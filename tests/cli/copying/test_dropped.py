@@ -13,7 +13,7 @@ from .test_round_trip import connected
 pytestmark = [
     pytest.mark.peer,
     pytest.mark.slow,
-    pytest.mark.skipif(not Path(VAULT).exists(), reason=f"there is no Vault at {VAULT}"),
+    pytest.mark.skipif(not Path(VAULT).exists(), reason="vault is not installed"),
 ]
 
 READ = 'path "secret/%s" {\n capabilities = ["read"]\n %s\n}'
