@@ -218,3 +218,10 @@ def tidying(begun: bool) -> Response:
             "the server's logs."
         ],
     )
+
+
+def with_warning(result: Response | Mapping[str, Any] | None, warning: str) -> Response:
+    """Return the result of a handler as a response with an additional warning."""
+    response = result if isinstance(result, Response) else Response(data=result)
+    response.warnings = [*response.warnings, warning]
+    return response

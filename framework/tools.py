@@ -67,13 +67,13 @@ def random_bytes(p: RandomParams) -> Response:
         raise InvalidRequest(f"error parsing url-supplied byte count: {p.urlbytes[:64]!r} is not a number")
     if source not in SOURCES:
         raise InvalidRequest(f'unsupported entropy source "{source[:64]}"; must be "platform" or "seal", or "all"')
-    if p.drbg not in ("", "auto", "hmacdrbg"):
-        raise InvalidRequest(f'unsupported drbg "{p.drbg[:64]}"; must be "auto" or "hmacdrbg"')
     if count < 1:
         raise InvalidRequest("'bytes' cannot be less than 1")
     if count > MAX_RANDOM:
         raise InvalidRequest(f"'bytes' should be less than {MAX_RANDOM}")
     warnings = ["no seal/entropy augmentation available, using platform entropy source"] if source == "seal" else []
+    if p.drbg not in ("", "auto", "hmacdrbg"):
+        warnings.append(f'drbg "{p.drbg[:64]}" was ignored; Vault only accepts "auto" and "hmacdrbg"')
     return Response(data={"random_bytes": _encoder(p.format)(secrets.token_bytes(count))}, warnings=warnings)
 
 

@@ -85,7 +85,7 @@ class Entry(StoredRole):
     ocsp_this_update_max_age: Annotated[
         int, Field("Longest time since an OCSP answer was made; 0: until it expires.", SECONDS)
     ] = 0
-    ocsp_max_retries: Annotated[int, Field("How often to ask an OCSP server again that has not answered.")] = (
+    ocsp_max_retries: Annotated[int, Field("Retries if an OCSP server does not respond; at most 100 are made.")] = (
         later_field(4, ignorable=True)
     )
 
@@ -94,14 +94,17 @@ class Entry(StoredRole):
         """Further certificates that may sign OCSP answers. Raises InvalidRequest."""
         return trusted(decode_text(self.ocsp_ca_certificates)) if self.ocsp_ca_certificates else ()
 
+    @property
+    def ocsp_retries(self) -> int:
+        """The effective value of ``ocsp_max_retries``."""
+        return min(max(self.ocsp_max_retries, 0), _MOST_RETRIES)
+
     def check(self) -> None:
         """Raise InvalidRequest if a certificate is missing or cannot be parsed."""
         if not self.certificate:
             raise InvalidRequest("failed to parse certificate")
         trusted(self.certificate)
         self.signers  # noqa: B018  # parses them
-        if not 0 <= self.ocsp_max_retries <= _MOST_RETRIES:
-            raise InvalidRequest(f"ocsp_max_retries must be 0 to {_MOST_RETRIES}")
 
 
 class EntryParams(EntryName, TokenParams, fields_of=Entry, old=("bound_cidrs", "max_ttl", "period", "policies", "ttl")):

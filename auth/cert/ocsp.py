@@ -66,7 +66,7 @@ class Revocations:
         try:
             _, raw = await self._client.ask(
                 "POST", url, headers={"Content-Type": "application/ocsp-request"}, body=body,
-                retries=lambda seconds: ApiRetries(seconds, most=entry.ocsp_max_retries, first=0.05),
+                retries=lambda seconds: ApiRetries(seconds, most=entry.ocsp_retries, first=0.05),
             )  # fmt: skip
             answer = ocsp.load_der_ocsp_response(raw)
             if answer.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:

@@ -46,8 +46,6 @@ class Config(Cluster):
         """Raise InvalidRequest if a setting is missing or wrong."""
         if not self.kubernetes_host:
             raise InvalidRequest("no host provided")
-        if self.kubernetes_ca_cert and not certificates_in(self.kubernetes_ca_cert):
-            raise InvalidRequest("The provided CA PEM data contains no valid certificates")
         try:
             for pem in self.pem_keys:
                 public_keys(pem)
@@ -71,4 +69,7 @@ class Configured(ShownConfig[Config]):
         if not (config.kubernetes_ca_cert or config.disable_local_ca_jwt or await pod_file("ca.crt")):
             raise InvalidRequest(f"kubernetes_ca_cert must be given outside a pod: there is no {FOLDER}/ca.crt")
         req.storage.put(KEY, config.dump())
-        return Response(warnings=[_ANY_ISSUER]) if config.issuer and config.disable_iss_validation else None
+        warnings = [_ANY_ISSUER] if config.issuer and config.disable_iss_validation else []
+        if config.kubernetes_ca_cert and not certificates_in(config.kubernetes_ca_cert):
+            warnings.append("kubernetes_ca_cert contains no valid certificates, so HTTPS connections will fail")
+        return Response(warnings=warnings) if warnings else None

@@ -20,7 +20,7 @@ from ...framework import tasks
 from ...framework.clock import rfc3339
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
-from ...framework.messages import Request, Response, tidying
+from ...framework.messages import Request, Response, tidying, with_warning
 from ...framework.metrics import Value, value
 from ...framework.params import Field, NoParams, Params
 from ...framework.records import dataclass
@@ -36,6 +36,10 @@ DUE = "tidy"
 
 _STEP = 50  # certificates in one transaction
 _log = logging.getLogger(__name__)
+_UNUSUAL_BACKOFF = (
+    "min_startup_backoff_duration should be at least one second, and not more than max_startup_backoff_duration. Vault "
+    "rejects these values; Caveau waits for a time between the two."
+)
 
 
 class TidyFields(Params):
@@ -146,7 +150,7 @@ class TidyRoutes(Status):
         return _checked(await self._auto(req.storage))
 
     @update("config/auto-tidy")
-    async def write_auto_tidy(self, req: Request, p: AutoTidyFields) -> dict[str, Any]:
+    async def write_auto_tidy(self, req: Request, p: AutoTidyFields) -> Response | dict[str, Any]:
         """Change the settings of automatic tidying. Settings that are missing stay as they are."""
         settings = await self._auto(req.storage) | {name: getattr(p, name) for name in p.given}
         shown = _checked(settings)
@@ -161,6 +165,8 @@ class TidyRoutes(Status):
                 " Enable `maintain_stored_certificate_counts` to enable `publish_stored_certificate_count_metrics`."
             )
         self.schedule_tidying(req.storage, settings, (await self.settings(req.storage, SETTINGS)).get("next", 0.0))
+        if not 1 <= shown["min_startup_backoff_duration"] <= shown["max_startup_backoff_duration"]:
+            return with_warning(shown, _UNUSUAL_BACKOFF)
         return shown
 
     async def usage(self, storage: ReadView) -> Iterable[Value]:
@@ -339,11 +345,6 @@ def _checked(settings: dict[str, Any]) -> dict[str, Any]:
     for name in ("safety_buffer", "issuer_safety_buffer"):
         if settings[name] < 1:
             raise InvalidRequest(f"given {name} must be at least one second; got: {settings[name]}")
-    least, most = (settings.get(f"{each}_startup_backoff_duration", 1) for each in ("min", "max"))
-    if not 1 <= least <= most:
-        raise InvalidRequest(
-            "min_startup_backoff_duration must be at least one second, and not more than max_startup_backoff_duration"
-        )
     if settings["page_size"] < 1:
         raise InvalidRequest("page_size must be greater than zero")
     try:

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.messages import NOT_ASKED, Request, Response
+from ...framework.messages import NOT_ASKED, Request, Response, with_warning
 from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.secret_keeper import nothing
@@ -92,7 +92,7 @@ class CipherRoutes(KeyRoutes):
         if "plaintext" not in p.given:
             raise InvalidRequest(_NO_PLAINTEXT)
         key = key or await self._upsert(req, p, derived=bool(p.context))
-        return await self._encrypt(key, decode(p.plaintext), p)
+        return _padded(await self._encrypt(key, decode(p.plaintext), p), key, p.padding_scheme)
 
     async def existing(self, req: Request, p: KeyName) -> Key | None:
         return await self.find(req.storage, p.name)
@@ -113,7 +113,7 @@ class CipherRoutes(KeyRoutes):
             )  # fmt: skip
         arguments = key, p.ciphertext, p.context, p.associated_data, p.padding_scheme
         plaintext = await thread(key.type)(decrypt, *arguments) if key.type.slow else decrypt(*arguments)
-        return {"plaintext": encode(plaintext)}
+        return _padded({"plaintext": encode(plaintext)}, key, p.padding_scheme)
 
     @update("rewrap/{name}", writes=False)
     async def rewrap(self, req: Request, p: Rewrap) -> Response | dict[str, Any]:
@@ -126,7 +126,8 @@ class CipherRoutes(KeyRoutes):
             raise InvalidRequest(_NO_CIPHERTEXT)
         key = await opened(await self.need(req.storage, p.name), self.context.system)
         items = [item for item in p.batch_input or () if type(item) is dict]
-        if _OLD_PADDING in (p.decrypt_padding_scheme, *(item.get("decrypt_padding_scheme") for item in items)):
+        paddings = (p.decrypt_padding_scheme, *(item.get("decrypt_padding_scheme") for item in items))
+        if _OLD_PADDING in paddings and _may_be_rsa(key):
             await _check_may_decrypt(req, p.name)
         if p.batch_input is not None:
             away = thread(key.type) if key.type.slow else None
@@ -134,10 +135,11 @@ class CipherRoutes(KeyRoutes):
         arguments = (
             key, p.ciphertext, p.context, p.key_version, p.decrypt_padding_scheme, p.encrypt_padding_scheme,
         )  # fmt: skip
-        return await thread(key.type)(rewrap, *arguments) if key.type.slow else rewrap(*arguments)
+        result = await thread(key.type)(rewrap, *arguments) if key.type.slow else rewrap(*arguments)
+        return _padded(result, key, p.decrypt_padding_scheme or p.encrypt_padding_scheme)
 
     @update("datakey/{plaintext}/{name}", writes=False)
-    async def data_key(self, req: Request, p: DataKey) -> dict[str, Any]:
+    async def data_key(self, req: Request, p: DataKey) -> Response | dict[str, Any]:
         """Generate a data key for use elsewhere, and return it encrypted with the named key."""
         if p.plaintext not in ("plaintext", "wrapped"):
             raise InvalidRequest("Invalid path, must be 'plaintext' or 'wrapped'")
@@ -147,7 +149,8 @@ class CipherRoutes(KeyRoutes):
         decode(p.context, BAD_CONTEXT)
         made = secrets.token_bytes(p.bits // 8)
         told = await self._encrypt(key, made, p)
-        return {**told, "plaintext": encode(made)} if p.plaintext == "plaintext" else told
+        result = {**told, "plaintext": encode(made)} if p.plaintext == "plaintext" else told
+        return _padded(result, key, p.padding_scheme)
 
     async def _encrypt(self, key: Key, plaintext: bytes, p: Encrypt | DataKey) -> dict[str, Any]:
         arguments = plaintext, p.context, p.associated_data, p.key_version, p.padding_scheme
@@ -172,6 +175,17 @@ class CipherRoutes(KeyRoutes):
             )
 
         return await self.transact(make)
+
+
+def _may_be_rsa(key: Key) -> bool:
+    return key.type is EXTERNAL or bool(key.type.family)
+
+
+def _padded(result: dict[str, Any], key: Key, padding: str) -> Response | dict[str, Any]:
+    """Return ``result``, with a warning if the request names a padding scheme that the key does not use."""
+    if not padding or _may_be_rsa(key):
+        return result
+    return with_warning(result, f"the padding scheme has no effect with {key.type.name} keys; Vault rejects it")
 
 
 async def _check_may_decrypt(req: Request, name: str) -> None:

@@ -196,21 +196,17 @@ class _External:
 
 
 def sealer(key: Key, version: Version, context: bytes, padding: str = "") -> Sealer:
-    """The cipher for a version of a key. ``padding`` is for RSA keys. Raises InvalidRequest.
+    """The cipher for a version of a key. ``padding`` only affects RSA keys. Raises InvalidRequest.
 
     Ciphers are cached with the version, for derived keys by context, because a derivation takes longer than an
     encryption. Those that only refer to the version are not.
     """
     if version.type is EXTERNAL:
-        if padding:
-            raise InvalidRequest("unsupported key type for padding scheme: the key is outside of the server")
         return _External(version)
     if version.type.family == "ecdsa":  # only external keys get here
         raise InvalidRequest(f'external key "{version.external}" is an EC key, so it does not encrypt')
     if version.type.family:
         return _Rsa(version, padding)
-    if padding:
-        raise InvalidRequest(f"unsupported key type {version.type.name} for padding scheme")
     kept: dict[bytes, Sealer] = version.kept
     if not key.derived:
         context = b""

@@ -8,7 +8,7 @@ from typing import Annotated, Any, ClassVar
 
 from ...framework.base64text import decode, decode_input
 from ...framework.errors import InvalidRequest
-from ...framework.messages import Request, Response
+from ...framework.messages import Request, Response, with_warning
 from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.tools import OFF_LOOP
@@ -23,6 +23,10 @@ from .text import BAD_CONTEXT
 
 _DERIVED_KEPT = 64  # contexts for each version of a key
 _SLOW_CURVES = ("ecdsa-p384", "ecdsa-p521")
+_DIGEST_AS_DATA = (
+    "prehashed has no effect with Ed25519 keys: the input was signed as ordinary data, so the signature is valid for "
+    "the digest and not for the original data. Vault rejects this request."
+)
 
 
 class SchemeParams(KeyName, batch.BatchParams):
@@ -73,10 +77,10 @@ class SignRoutes(Keys):
         if not key.type.signs:
             raise InvalidRequest(f"key type {key.type.name} does not support signing")
         how.check(key.type.family)
-        if how.prehashed and key.type.family == "ed25519":
-            # Signing the digest like any other data would give a signature that nobody else takes for one of the data.
-            raise InvalidRequest("Ed25519 keys sign the data itself, not its digest: send the data, without prehashed")
-        key = await opened(key, self.context.system)
+        result = await self._sign(await opened(key, self.context.system), how, p)
+        return with_warning(result, _DIGEST_AS_DATA) if how.prehashed and key.type.family == "ed25519" else result
+
+    async def _sign(self, key: Key, how: Scheme, p: Sign) -> Response | dict[str, Any]:
         if p.batch_input is not None:
             if not how.jws and (answer := await bulk.signed(key, p.key_version, p.batch_input)):
                 return answer

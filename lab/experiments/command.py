@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-from ...cli import durations
+from ...cli import durations, terminal
 from ...cli.invocation import CommandError, Invocation
 from ...framework.files import decoded
 from .experiment import Experiment
@@ -34,9 +34,12 @@ def given(run: Invocation, text: str = "", name: str = "") -> Experiment:
     if run.flags.text("loss"):
         flags["loss"] = run.flags.text("loss")
     try:
-        return read(text, name, flags)
+        parsed = read(text, name, flags)
     except Mistakes as mistakes:
         raise CommandError(str(mistakes), 1) from None
+    for warning in parsed.warnings:
+        terminal.warn(f"Warning: {warning}")
+    return parsed
 
 
 def experiment(run: Invocation, place: Callable[[Invocation], tuple[Path, bool]], wait: Await) -> int:

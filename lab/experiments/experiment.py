@@ -77,6 +77,7 @@ class Experiment:
     heartbeat: float = 0.0
     measured: float = 0.0
     """Since when the figures count."""
+    warnings: tuple[str, ...] = ()
 
     @property
     def _statements(self) -> tuple[Statement, ...]:

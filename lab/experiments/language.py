@@ -29,6 +29,9 @@ _OFTEN = 0.01  # seconds
 _LATER = 5.0  # seconds that an experiment goes on after its last event, if it does not say when it ends
 _DEFAULTS = {"nodes": "3", "rtt": "1ms", "size": "256", "writers": "1 every 50ms"}
 _ENDS = ("heal", "resume", "restart")  # what they end cannot begin again by itself
+_DELAY_WITHOUT_UNIT = re.compile(
+    r"\b(?:(?:rtt|jitter|disk-delay)\b[^=]*=|(?:writers|readers) *=.*\bevery) *(\d*\.?\d+)(?![\w.])", re.I
+)
 
 
 class Mistakes(ValueError):
@@ -49,6 +52,7 @@ class _Reader:
     def __init__(self, text: str) -> None:
         self._text = text
         self._mistakes: list[str] = []
+        self._warnings: list[str] = []
         self._nodes: Group = name_nodes(_DEFAULTS["nodes"])
         self._title = ""
         self._timeouts = {"election": 0.0, "heartbeat": 0.0}
@@ -77,7 +81,7 @@ class _Reader:
             self._mistakes.append(f"-jitter: {jitter.text} is more than {trip.text}")
         last = max((event.at if event.until == inf else event.until for event in self._events), default=0.0)
         end = self._end or last + _LATER
-        self._mistakes += [
+        self._warnings += [
             f"at {event.at:g}s: {event.statement.text}: the experiment has ended at {end:g}s"
             for event in self._events
             if event.at >= end
@@ -97,6 +101,7 @@ class _Reader:
             self._text,
             **self._timeouts,
             measured=self._measured,
+            warnings=tuple(self._warnings),
         )
         for each in found.expectations:
             if (about := MEASURES[each.measure].about) and about not in found.clients:
@@ -112,6 +117,9 @@ class _Reader:
         line = _SPACED.sub("", re.sub(r"(^|\s)#.*", "", line)).strip()
         if not line:
             return
+        for number in _DELAY_WITHOUT_UNIT.findall(line):
+            if float(number):
+                self._warnings.append(f"{line}: {number} has no unit, and means seconds. Write {number}ms or {number}s")
         value = line.partition("=")[2].strip()
         if about == "nodes":
             self._nodes = name_nodes(value)

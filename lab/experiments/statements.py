@@ -76,9 +76,9 @@ def statement(text: str, nodes: Group) -> Statement:
 def _value(about: str, text: str, *, everywhere: bool) -> float:
     match about:
         case "rtt" | "jitter":
-            return _delay(text, _FARTHEST)
+            return duration(text, _FARTHEST)
         case "disk-delay":
-            return _delay(text, _SLOWEST)
+            return duration(text, _SLOWEST)
         case "loss":
             return _loss(text, everywhere=everywhere)
         case "size":
@@ -95,13 +95,6 @@ def duration(text: str, longest: float = 3600.0) -> float:
     if not 0 <= found <= longest:
         raise Mistake(f"{text} is not between 0s and {longest:g}s")
     return found
-
-
-def _delay(text: str, longest: float = 3600.0) -> float:
-    """The same for what mostly takes milliseconds. A number without a unit would mean seconds."""
-    if text.replace(".", "").isdecimal() and text.strip("0."):
-        raise Mistake(f"{text} has no unit. Write {text}ms or {text}s")
-    return duration(text, longest)
 
 
 def size(text: str) -> int:
@@ -194,7 +187,7 @@ def _clients(about: str, text: str, nodes: Group) -> tuple[Clients, ...]:
             Clients(
                 int(given["count"]),
                 size(given["size"]) if given["size"] else 0,
-                _delay(given["pause"]) if given["pause"] else 0.0,
+                duration(given["pause"]) if given["pause"] else 0.0,
                 _nodes(given["on"], nodes) if given["on"] else ("leader",),
             )
         )

@@ -181,8 +181,6 @@ class Devices:
         """Test a new device with an entry, store it and activate it. Returns the options that it does not have. Raises
         InvalidRequest."""
         self._check_free(entry.path)
-        if entry.file and any(other.entry.file == entry.file for other in self.devices.values()):
-            raise InvalidRequest("file_path already in use")
         options = Options(entry.options)
         formatter, device = await self._made(entry, options)
         channel = Channel(entry.path, device, self._metrics)

@@ -57,12 +57,17 @@ class AuditRoutes(SystemRoutes):
             )
         entry = Entry(clean_path(p.path), p.type, p.description, p.local, p.options)
         broker = self.core.audit
-        ignored = await broker.enable(req.tenant.store, entry)
+        warnings = []
+        if entry.file and any(other.entry.file == entry.file for other in broker.devices.values()):
+            warnings.append(
+                "Another audit device writes to the same file, so they cannot stand in for each other if it fails, and "
+                "each rotates it by its own settings. Vault rejects this."
+            )
+        if ignored := await broker.enable(req.tenant.store, entry):
+            warnings.append(f"The audit device ignored these unrecognized options: {', '.join(ignored)[:200]}")
         if req.incoming.outcome.audit is None:
             req.incoming.outcome.audit = Record.of_the_first_device(broker, req)
-        if not ignored:
-            return None
-        return Response(warnings=[f"The audit device ignored these unrecognized options: {', '.join(ignored)[:200]}"])
+        return Response(warnings=warnings) if warnings else None
 
     @delete("audit/{path:some}", sudo=True, loses="details")
     async def disable_audit_device(self, req: CoreRequest, p: DevicePath) -> None:

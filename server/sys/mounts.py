@@ -96,7 +96,7 @@ class MountRoutes(SystemRoutes):
 
     @update("mounts/{path:some}", in_namespaces=True)
     @update("auth/{path:some}", sudo=True, in_namespaces=True)
-    async def enable_mount(self, req: CoreRequest, p: EnableParams) -> None:
+    async def enable_mount(self, req: CoreRequest, p: EnableParams) -> Response | None:
         """Mount a secrets engine or an auth method at a path."""
         is_auth = _place(req, p)[0] == "auth"
         type_ = (p.plugin_name or str(p.config.get("plugin_name") or "")) if p.type == "plugin" else p.type
@@ -125,7 +125,7 @@ class MountRoutes(SystemRoutes):
             local=p.local,
             seal_wrap=p.seal_wrap,
             external_entropy_access=p.external_entropy_access,
-            plugin_version=(version or p.plugin_version) if registered is None else registered,
+            plugin_version=(_if_builtin(version) or p.plugin_version) if registered is None else registered,
             registered=registered is not None,
             old_type=old_type,
             config=_new_config("auth" if is_auth else "mounts"),
@@ -135,7 +135,9 @@ class MountRoutes(SystemRoutes):
             entry = self._configured(entry, settings, tuning=False)
         mount = await req.tenant.mounts.enable(req.root, entry)
         if registered is None and not _has_version(mount, version):
-            raise catalog.not_found(type_, normalized(version))
+            ignored = f'plugin_version "{version[:64]}" was ignored: the built-in {type_} has version {mount.version}'
+            return Response(warnings=[f"{ignored}. Vault rejects this request."])
+        return None
 
     @delete("mounts/{path:some}", in_namespaces=True)
     @delete("auth/{path:some}", sudo=True, in_namespaces=True)
@@ -348,6 +350,11 @@ def _lockout(raw: Mapping[str, Any]) -> dict[str, Any]:
     except (TypeError, ValueError) as error:
         raise InvalidRequest(f"invalid user_lockout_config: {error}") from None
     return given
+
+
+def _if_builtin(version: str) -> str:
+    """Return ``version`` if it is one of a built-in engine. A mount must not report a version that it does not run."""
+    return version if _BUILTIN in version else ""
 
 
 def _has_version(mount: Mount, version: str) -> bool:

@@ -274,8 +274,6 @@ async def test_keys_of_the_cluster_verify_first(server, api):
     assert not api.reviews
     with pytest.raises(InvalidRequest, match="does not contain any valid public keys"):
         await server.call("update", AT + "config", config | {"pem_keys": "x"})
-    with pytest.raises(InvalidRequest, match="contains no valid certificates"):
-        await server.call("update", AT + "config", config | {"kubernetes_ca_cert": "x"})
 
 
 async def test_annotations_become_metadata_of_the_alias(server, api):

@@ -962,9 +962,9 @@ INTENDED = (
         theirs="absent",
     ),
     Intended(
-        "as in Vault, Ed25519 keys do not sign digests",
-        request=r"POST \$transit/sign/ed .*prehashed.*",
-        aspect=r"status|body|error",
+        "a warning says that Ed25519 signs a digest as ordinary data, or that a CA certificate is invalid",
+        request=r'POST (\$transit/sign/ed .*"prehashed": true|auth/k8s-\$n/config .*"kubernetes_ca_cert": "x").*',
+        aspect=r"status|body|type warnings",
     ),
     Intended(
         "an item of a batch must be an object",

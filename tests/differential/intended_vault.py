@@ -292,6 +292,16 @@ VAULT = (
         request="GET sys/rotate/config",
         aspect=r"value data\.enabled",
     ),
+    Intended(
+        "requests that worked with an earlier release of Caveau succeed with a warning; Vault rejects them",
+        request=r'POST (\$transit/sign/ed .*"prehashed": true|auth/k8s-\$n/config .*"kubernetes_ca_cert": "x").*',
+        aspect=_ANY,
+    ),
+    Intended(
+        "a kubernetes_ca_cert that is no certificate is stored, with a warning",
+        request=r"GET auth/k8s-\$n/config",
+        aspect=r"value data\.(kubernetes_ca_cert|issuer|disable_iss_validation)",
+    ),
 )
 ALL = (*(each for each in INTENDED if "Vault" not in each.reason), *VAULT)
 """What explains a difference from Vault."""

@@ -157,8 +157,6 @@ async def test_settings_that_are_refused(ca):
         ({"safety_buffer": 0}, "at least one second"),
         ({"page_size": 0}, "page_size"),
         ({"pause_duration": "x"}, "pause_duration"),
-        ({"min_startup_backoff_duration": 1000}, "min_startup_backoff_duration"),
-        ({"min_startup_backoff_duration": 0}, "min_startup_backoff_duration"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
             await ca.post("config/auto-tidy", **body)

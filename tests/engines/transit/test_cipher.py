@@ -237,15 +237,16 @@ async def test_softly_deleted_keys_are_of_no_use(transit):
 
 async def test_only_clients_that_may_decrypt_learn_whether_the_older_padding_fits(server):
     await server.call("update", "sys/mounts/transit", {"type": "transit"})
-    await server.call("update", "transit/keys/k")
+    await server.call("update", "transit/keys/k", {"type": "rsa-2048"})
+    body = {"plaintext": _A, "padding_scheme": "pkcs1v15"}
+    old = (await server.call("update", "transit/encrypt/k", body)).data["ciphertext"]
     sealed = (await server.call("update", "transit/encrypt/k", {"plaintext": _A})).data["ciphertext"]
     await server.policy("rewrap", 'path "transit/rewrap/k" { capabilities = ["update"] }')
     await server.policy("decrypt", 'path "transit/decrypt/k" { capabilities = ["update"] }')
-    item = {"ciphertext": sealed, "decrypt_padding_scheme": "pkcs1v15"}
+    item = {"ciphertext": old, "decrypt_padding_scheme": "pkcs1v15"}
     token = await server.token(["rewrap"])
     assert (await server.call("update", "transit/rewrap/k", {"ciphertext": sealed}, token)).data["ciphertext"]
     for body in (item, {"batch_input": [{"ciphertext": sealed}, item]}):
         with pytest.raises(PermissionDenied, match="needs permission to decrypt"):
             await server.call("update", "transit/rewrap/k", body, token)
-    with pytest.raises(InvalidRequest, match="unsupported key type aes256-gcm96 for padding scheme"):
-        await server.call("update", "transit/rewrap/k", item, await server.token(["rewrap", "decrypt"]))
+    assert (await server.call("update", "transit/rewrap/k", item, await server.token(["rewrap", "decrypt"]))).data

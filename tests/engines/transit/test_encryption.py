@@ -146,5 +146,3 @@ def test_programs_that_only_know_the_older_padding_of_rsa():
             use()
     with pytest.raises(InvalidRequest, match=r"unknown padding scheme: pkcs1\. Use oaep or pkcs1v15"):
         encrypt(key, b"hello", "", "", 0, "pkcs1")
-    with pytest.raises(InvalidRequest, match="unsupported key type aes256-gcm96 for padding scheme"):
-        encrypt(_key("aes256-gcm96"), b"hello", "", "", 0, "oaep")

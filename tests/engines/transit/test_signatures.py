@@ -135,8 +135,6 @@ async def test_a_softly_deleted_key_neither_signs_nor_verifies(transit):
         ("rsa-2048", {"input": INPUT, "signature_algorithm": "x"}, "unsupported rsa signature algorithm x"),
         ("rsa-2048", {"input": INPUT, "salt_length": "1000"}, "requested salt length 1000 is invalid"),
         ("ed25519", {"input": INPUT, "signature_context": "YQ=="}, "signature_context is not supported"),
-        ("ed25519", {"input": INPUT, "prehashed": True}, "the data itself, not its digest"),
-        ("ed25519", {"batch_input": [{"input": INPUT}], "prehashed": True}, "the data itself, not its digest"),
         ("aes256-gcm96", {"input": INPUT}, "key type aes256-gcm96 does not support signing"),
         ("aes128-cmac", {"input": INPUT}, "key type aes128-cmac does not support signing"),
         ("", {"input": INPUT}, "signing key not found"),

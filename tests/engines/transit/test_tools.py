@@ -34,7 +34,7 @@ async def test_random_bytes(transit, path, size):
 
 @pytest.mark.parametrize(
     ("path", "body"),
-    [("", {"bytes": 0}), ("/0", {}), ("/x", {}), ("/x/8", {}), ("/platform/x", {}), ("", {"drbg": "x"})],
+    [("", {"bytes": 0}), ("/0", {}), ("/x", {}), ("/x/8", {}), ("/platform/x", {})],
 )
 async def test_random_bytes_that_are_refused(transit, path, body):
     with pytest.raises(InvalidRequest):

@@ -56,9 +56,6 @@ def test_flags_replace_what_the_file_says_about_everything():
         ("rtt n1 n2 = 3ms", "Write n1 | n2 for those between them, or n1 n2 | others"),
         ("rtt = fast", "'fast' is not a time"),
         ("rtt = 2s", "not between 0s and 1s"),
-        ("rtt = 0.5", "0.5 has no unit. Write 0.5ms or 0.5s"),
-        ("disk-delay n1 = 20", "has no unit"),
-        ("writers = 8 every 20", "has no unit"),
         ("rtt n1 -> n2 = 2ms", "both ways"),
         ("rtt", "needs a value"),
         ("jitter = 5ms", "jitter = 5ms is more than rtt = 1ms"),
@@ -104,7 +101,6 @@ def test_every_mistake_has_its_line_and_its_cause(line, cause):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("at 2s: end\nat 5s: kill n1", "at 5s: kill n1: the experiment has ended at 2s"),
         ("at 2s: end\nat 5s: measure", "at 5s: measure: the experiment has ended at 2s"),
         ("expect read < 1s", "expect read < 1s: there are no readers"),
         ("writers = 0\nexpect wait < 1s", "expect wait < 1s: there are no writers"),
@@ -124,3 +120,17 @@ def test_all_mistakes_are_named_at_once():
 def test_a_text_that_is_too_long():
     with pytest.raises(Mistakes, match="1000 lines"):
         read("\n" * 2000, "a.txt")
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        ("rtt = 0.5", "rtt = 0.5: 0.5 has no unit, and means seconds. Write 0.5ms or 0.5s"),
+        ("at 1s: disk-delay n1 = 2", "2 has no unit"),
+        ("writers = 8 every 20", "20 has no unit"),
+        ("at 2s: end\nat 5s: kill n1", "at 5s: kill n1: the experiment has ended at 2s"),
+    ],
+)
+def test_a_likely_mistake_is_accepted_with_a_warning(text, warning):
+    (found,) = read(f"jitter = 0\ndisk-delay = 10ms\n{text}").warnings
+    assert warning in found

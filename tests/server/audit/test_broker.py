@@ -125,14 +125,6 @@ async def test_invalid_devices_cannot_be_enabled(audited, options, message):
     assert audited.server.core.audit.devices == {}
 
 
-async def test_a_file_belongs_to_one_device(audited, tmp_path):
-    """Two would not make the log safer."""
-    options = {"file_path": str(tmp_path / "log")}
-    await audited.server.call("update", "sys/audit/one", {"type": "file", "options": options})
-    with pytest.raises(InvalidRequest, match="file_path already in use"):
-        await audited.server.call("update", "sys/audit/two", {"type": "file", "options": options})
-
-
 async def test_unknown_options_of_a_device_are_ignored_with_a_warning(audited, tmp_path, caplog):
     options = {"file_path": str(tmp_path / "log"), "format": "JSON", "lograw": "true"}
     answer = await audited.server.call("update", "sys/audit/x", {"type": "file", "options": options})

@@ -292,10 +292,10 @@ async def test_a_mount_keeps_the_old_name_of_its_type(server):
     assert fields(await server.call("read", "old/data/a"))["data"] == {"b": "c"}
 
 
-async def test_only_the_version_that_an_engine_has_can_be_asked_for(server):
+async def test_a_mount_only_reports_a_version_that_its_engine_has(server):
     for version in ("v9.9.9", "new"):
-        with pytest.raises(InvalidRequest, match=version):
-            await server.call("update", "sys/mounts/new", {"type": "totp", "config": {"plugin_version": version}})
+        await server.call("update", f"sys/mounts/{version}", {"type": "totp", "config": {"plugin_version": version}})
+        assert (await server.call("read", f"sys/mounts/{version}")).data["plugin_version"] == ""
     for at, version in enumerate(("v2.0.1+builtin.vault", "v0.26.2+builtin")):  # Vault has several
         await server.call("update", f"sys/mounts/{at}", {"type": "totp", "config": {"plugin_version": version}})
         await server.call("update", f"sys/mounts/{at}/tune", {"plugin_version": version})
