@@ -52,7 +52,7 @@ from .snapshots.schedule import Schedules
 from .snapshots.server_snapshots import ServerSnapshots
 from .sys import gauges
 from .sys.cors import CORS_KEY
-from .sys.host import VERSIONS_KEY, record_version
+from .sys.host import VERSIONS_KEY, previous_versions, record_version
 from .sys.sealed_api import SealedApi
 from .sys.ui_headers import UI_HEADERS_KEY, load_sent_headers
 
@@ -319,6 +319,7 @@ class Core:
         try:
             await namespaces.open()
             if active:
+                await _upgrade(store, namespaces)  # first, so that it runs again if it is interrupted
                 await store.run(self._identify)
             for setting in self.settings:
                 await setting.load(self, store)
@@ -414,3 +415,13 @@ class Core:
                 _log.exception("maintenance of the seal and the encryption keys failed and will be tried again")
             await asyncio.sleep(_MAINTENANCE_SECONDS)
             work = partial(maintain, self.seal) if active else look
+
+
+async def _upgrade(store: Store, namespaces: Namespaces) -> None:
+    """Convert what other versions have written since this one was last active."""
+    from .policy.upgrade import report_ambiguous_policies, upgrade_policies  # a sealed server does not need it
+
+    everywhere = [namespaces.root.namespace, *namespaces.below(namespaces.root.namespace, deep=True)]
+    if history := previous_versions(await store.get(VERSIONS_KEY)):
+        await upgrade_policies(store, everywhere, history)
+    await report_ambiguous_policies(store, everywhere)

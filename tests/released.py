@@ -1,4 +1,4 @@
-"""The released version, from this repository's history, to run next to the present one."""
+"""The previous releases, from this repository's history, to run next to the current commit."""
 
 from __future__ import annotations
 
@@ -12,29 +12,39 @@ from pathlib import Path
 
 import pytest
 
-COMMIT = "8a6bddba2781e0d173bdffc13df3200f5bacff92"
+RELEASES = {
+    "8a6bddb": "8a6bddba2781e0d173bdffc13df3200f5bacff92",
+    "c20ecf6a": "c20ecf6a9c4723050da93fee95687e098be21d19",
+}
+"""The commits of all releases, oldest first. Add each new release here."""
+OLDEST = next(iter(RELEASES))
 
 
-def unpack(folder: Path) -> list[str]:
-    """Unpack the released version into ``folder``, and return the command that runs it. Skips the test if the history
-    lacks it."""
+def unpack(folder: Path, release: str = OLDEST) -> list[str]:
+    """Unpack a release into ``folder``, and return the command that runs it. Skips the test if the history lacks it."""
+    commit = RELEASES[release]
     done = subprocess.run(
-        ["git", "archive", "--prefix=caveau/", COMMIT], cwd=Path(__file__).parents[1], capture_output=True, check=False
+        ["git", "archive", "--prefix=caveau/", commit], cwd=Path(__file__).parents[1], capture_output=True, check=False
     )
     if done.returncode:
         pytest.skip(f"this clone lacks the released version: {done.stderr.decode().strip()}")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as tar:
         tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 has none
         tar.extractall(folder)
-    _install(folder)
-    return ["/usr/bin/env", f"PYTHONPATH={folder}", sys.executable, "-m", "caveau"]
+    _install(folder, commit)
+    return [*python(folder), "-m", "caveau"]
 
 
-def _install(folder: Path) -> None:
+def python(folder: Path) -> list[str]:
+    """The command of an interpreter that imports the release in ``folder``."""
+    return ["/usr/bin/env", f"PYTHONPATH={folder}", sys.executable]
+
+
+def _install(folder: Path, commit: str) -> None:
     """Describe its plugins, as pip does: otherwise it would find those of the present version."""
     about = folder / "caveau-0.1.0.dist-info"
     about.mkdir()
-    (about / "METADATA").write_text(f"Metadata-Version: 2.1\nName: caveau\nVersion: 0.1.0+g{COMMIT[:8]}\n")
+    (about / "METADATA").write_text(f"Metadata-Version: 2.1\nName: caveau\nVersion: 0.1.0+g{commit[:8]}\n")
     points = configparser.ConfigParser(delimiters=["="])
     points.read_dict(tomllib.loads((folder / "caveau" / "pyproject.toml").read_text())["project"]["entry-points"])
     with (about / "entry_points.txt").open("w") as file:

@@ -15,6 +15,8 @@ from ...framework.files import sync
 from ...framework.storage import Physical
 from ...storage.sqlite import SqliteStore
 from ..config import ConfigError, ServerConfig
+from ..expiry.lease_index import unescape
+from ..policy.upgrade import ADVICE, ambiguous_policies
 from ..process.parts import make_store
 from .report import ERROR, OK, WARNING, Check
 
@@ -42,12 +44,15 @@ def check(found: Check, config: ServerConfig) -> None:
         found.add("Check Storage Directory", ERROR, f"{error.filename}: {error.strerror}", _OTHER_USER)
         return
     try:
-        seconds = asyncio.run(_try(physical))
+        seconds, ambiguous = asyncio.run(_try(physical))
     except CaveauError as error:
         advice = "The server is running: stop it, or use -skip=storage." if isinstance(error, StoreInUse) else ""
         found.add("Check Storage Access", ERROR, str(error), advice)
     else:
         found.add("Check Storage Access", *_rated(seconds, "A commit"))
+        if ambiguous:
+            names = ", ".join(f"{unescape(name)} (namespace ID {namespace})" for namespace, name in ambiguous)
+            found.add("Check Stored Policies", WARNING, f"These policies are ambiguous: {names}.", ADVICE)
 
 
 def _place(found: Check, path: Path, file: Path | None) -> bool:
@@ -103,8 +108,8 @@ def _sync(folder: Path) -> float:
     return median(times)
 
 
-async def _try(physical: Physical) -> float:
-    """The median time of several commits, in seconds. Raises StoreError."""
+async def _try(physical: Physical) -> tuple[float, list[tuple[str, str]]]:
+    """Return the median time of several commits in seconds, and the ambiguous policies. Raises StoreError."""
     times = []
     await physical.open()
     try:
@@ -114,9 +119,9 @@ async def _try(physical: Physical) -> float:
             times.append(time.perf_counter() - began)
         await physical.get(_PROBE)
         await physical.commit({_PROBE: None})
+        return median(times), await ambiguous_policies(physical)
     finally:
         await physical.close()
-    return median(times)
 
 
 def _rated(seconds: float, what: str) -> tuple[str, str, str]:

@@ -2,6 +2,7 @@
 
 core/...                                  seal and keyring, outside of all namespaces
 core/audit/device/<path>                  audit devices with their salts
+core/ambiguous-policies/<id>/<name>       policies that should be written again, see server/policy/upgrade.py
 core/anomalies/<number>                   what is usual for clients, to find unusual requests
 core/audit/headers                        request headers that audit devices record
 core/clients/seen/<id>                    in which months a client was here, see server/clients/ledger.py
@@ -40,6 +41,7 @@ from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 
 ROOT_NAMESPACE_ID = "root"
+AMBIGUOUS_POLICIES = "core/ambiguous-policies/"
 NAMESPACES = "core/namespaces/"
 NO_NAMESPACES = "core/no-namespaces"
 """Stores from before this entry do not have it, so for them it is unknown whether there were namespaces."""

@@ -19,7 +19,7 @@ from ...framework.storage import ReadView, View
 from ...storage.store import Store, Transaction, Watch, unchanged
 from ..expiry.expiry_index import ExpiryIndex, is_over
 from ..expiry.lease_index import escape, unescape
-from ..mounts.layout import ROOT
+from ..mounts.layout import AMBIGUOUS_POLICIES, ROOT
 from . import ACL, Policy, builtin, parse_policy
 
 if TYPE_CHECKING:
@@ -38,6 +38,9 @@ _LONG = 16 << 10
 """Texts longer than this are parsed in a thread. This takes about half a millisecond for each KiB."""
 _MANY = 1000
 """ACLs with more rules than this are compiled in a thread. This takes about 5 microseconds for each rule."""
+
+_IF_OMITTED = {"template_slashes": False, "template_wildcards": False, "expiration": None}
+"""How fields that earlier releases omitted are read, whatever the API's defaults are. See also ``upgrade.py``."""
 
 Compiled = tuple[ACL, list[tuple[str, bytes | None]], Watch]
 """An ACL, the stored policies from which it was compiled, and watches that tell whether they have changed."""
@@ -145,6 +148,7 @@ class PolicyStore:
         current = old if old is not None and not self._is_over(old.policy) else None
         _check_version(current, cas, cas_required)
         self._drop_end(view, name, old)
+        await self._unmark(view, name)
         version = current.version + 1 if current is not None else 1
         self.save(view, StoredPolicy(text, policy, version, self._clock.time(), cas_required))
         return policy
@@ -152,17 +156,16 @@ class PolicyStore:
     def save(self, view: View, stored: StoredPolicy) -> None:
         """Store a policy as it is. There must be none with this name, except for ``default``."""
         policy = stored.policy
-        about = {
+        # Every field is stored, so that a change of a default cannot change the meaning of a stored policy.
+        raw = orjson.dumps({
+            "text": stored.text,
             "version": stored.version,
             "modified": stored.modified,
             "cas_required": stored.cas_required,
+            "template_slashes": policy.template_slashes,
             "template_wildcards": policy.template_wildcards,
             "expiration": policy.expiration,
-        }
-        found = {"text": stored.text, **{key: value for key, value in about.items() if value}}
-        if not policy.template_slashes:
-            found["template_slashes"] = False
-        raw = orjson.dumps(found)
+        })  # fmt: skip
         view.put(self._key(policy.name), raw)
         self._parsed.remember(policy.name, raw, stored)
         if policy.expiration is not None:
@@ -175,6 +178,13 @@ class PolicyStore:
             raise InvalidRequest(f'cannot delete "{name}" policy')
         self._drop_end(view, name, await self._stored(view, name))
         view.delete(self._key(name))
+        await self._unmark(view, name)
+
+    async def _unmark(self, view: View, name: str) -> None:
+        """Remove the marker of an ambiguous policy (see ``upgrade.py``)."""
+        marker = AMBIGUOUS_POLICIES + self._namespace.removeprefix("namespaces/") + escape(name)
+        if await view.get(marker) is not None:
+            view.delete(marker)
 
     def _drop_end(self, view: View, name: str, stored: StoredPolicy | None) -> None:
         if stored is not None and stored.policy.expiration is not None:
@@ -237,7 +247,7 @@ class PolicyStore:
 
 
 def _decode(name: str, raw: bytes) -> StoredPolicy:
-    settings = orjson.loads(raw)
+    settings = _IF_OMITTED | orjson.loads(raw)
     text = settings.pop("text")
     about = {key: settings.pop(key) for key in ("version", "modified", "cas_required") if key in settings}
     return StoredPolicy(text, parse_policy(name, text, **settings), **about)

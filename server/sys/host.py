@@ -96,6 +96,14 @@ _RUNNING = f"{VAULT_VERSION}{_OWN}{__version__}"
 clients see."""
 
 
+def previous_versions(raw: bytes | None) -> list[dict[str, Any]]:
+    """Return the other versions in the history, oldest first. Empty if the running version was the last active one."""
+    entries: list[dict[str, Any]] = orjson.loads(raw or b"[]")
+    if entries and entries[-1]["version"] == _RUNNING:
+        return []
+    return [entry for entry in entries if entry["version"] != _RUNNING]
+
+
 def record_version(raw: bytes | None, build_date: str, now: float) -> bytes | None:
     """Add the running version to the history if it is new. Returns None if nothing changes."""
     entries: list[dict[str, Any]] = orjson.loads(raw or b"[]")
