@@ -30,7 +30,7 @@ _LATER = 5.0  # seconds that an experiment goes on after its last event, if it d
 _DEFAULTS = {"nodes": "3", "rtt": "1ms", "size": "256", "writers": "1 every 50ms"}
 _ENDS = ("heal", "resume", "restart")  # what they end cannot begin again by itself
 _DELAY_WITHOUT_UNIT = re.compile(
-    r"\b(?:(?:rtt|jitter|disk-delay)\b[^=]*=|(?:writers|readers) *=.*\bevery) *(\d*\.?\d+)(?![\w.])", re.I
+    r"\b(?:(?:rtt|jitter|disk-delay)\b[^=]*=|(?:writers|readers) *=.*\bevery) *(\d+)(?![\w.])", re.I
 )
 
 
@@ -118,7 +118,7 @@ class _Reader:
         if not line:
             return
         for number in _DELAY_WITHOUT_UNIT.findall(line):
-            if float(number):
+            if int(number):
                 self._warnings.append(f"{line}: {number} has no unit, and means seconds. Write {number}ms or {number}s")
         value = line.partition("=")[2].strip()
         if about == "nodes":

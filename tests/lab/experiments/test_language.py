@@ -125,7 +125,7 @@ def test_a_text_that_is_too_long():
 @pytest.mark.parametrize(
     ("text", "warning"),
     [
-        ("rtt = 0.5", "rtt = 0.5: 0.5 has no unit, and means seconds. Write 0.5ms or 0.5s"),
+        ("rtt = 1", "rtt = 1: 1 has no unit, and means seconds. Write 1ms or 1s"),
         ("at 1s: disk-delay n1 = 2", "2 has no unit"),
         ("writers = 8 every 20", "20 has no unit"),
         ("at 2s: end\nat 5s: kill n1", "at 5s: kill n1: the experiment has ended at 2s"),
