@@ -48,12 +48,6 @@ _IGNORED: Known = {
 _IGNORED_IN_TEMPLATE_CONFIG: Known = {
     "max_connections_per_host": ("debug", "all templates share one connection at a time"),
 }
-_PROTECTING_SERVERS = (
-    "redact_addresses", "redact_cluster_name", "redact_version", "disallow_metrics", "max_token_header_size",
-    "max_unauthenticated_request_size", "disable_unauthed_rekey_endpoints", "disable_unauthed_generate_root_endpoints",
-    "disable_replication_status_endpoints",
-)  # fmt: skip
-"""Settings of a listener that restrict something, which the listener of an agent would not do."""
 _ONLY_OF_SERVERS: Known = dict.fromkeys(
     ("usage_gauge_period", "maximum_gauge_cardinality", "lease_metrics_epsilon", "num_lease_metrics_buckets",
      "add_lease_metrics_namespace_labels", "add_mount_point_rollback_metrics", "otlp_endpoint"),
@@ -156,9 +150,6 @@ class _Reader(BlockReader):
         listener = ListenerConfig(type=type_, origin=at(self.source, line, "listener"), **values)
         for text in listener_problems(listener):
             self.problem(line, text)
-        for name in _PROTECTING_SERVERS:
-            if getattr(listener, name) != getattr(ListenerConfig(), name):
-                self.problem(line, f"{name}: requests are passed on unchanged; use this in the server's listener")
         if listener.tls_acme_domains:
             self.problem(line, "tls_acme_domains: only servers get certificates by themselves; set tls_cert_file")
         api: dict[str, Any] = {}

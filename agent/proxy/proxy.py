@@ -30,6 +30,7 @@ from ...server.telemetry.exposition import expose
 from ..config import AgentConfig, AgentListenerConfig
 from ..lifetimes import LOOK_SECONDS
 from ..saved import Saved
+from . import restrictions
 from .cache import InvalidClear, LeaseCache
 from .copies import Copies, is_outage
 from .upstream import Reply, Sent, Unreachable, Upstream, exact_key_of, key_of
@@ -172,6 +173,8 @@ class Proxy:
 
         async def answered(request: HttpRequest) -> Answer:
             path, _, query = request.raw_path.partition("?")
+            if (rejection := restrictions.reject_path(config.listener, path)) is not None:
+                return rejection
             if path == f"/{self._name}/v1/metrics":
                 format, accept = parse_qs(query).get("format", [""])[0], request.headers.get("Accept", "")
                 found = await expose(self._metrics, self._config.telemetry, format, accept, time.time())
@@ -214,11 +217,15 @@ class Proxy:
         scheme, _, credentials = request.headers.get("Authorization", "").partition(" ")
         if not token and scheme == "Bearer":
             token = credentials
+        if (rejection := restrictions.reject_token(listener, token)) is not None:
+            return rejection
         use = self._config.token_use
         if use and (use == "force" or not token) and not _is_foreign(request, listener):
             token = self._token
             if not token:
                 return errors(503, ["the agent has not logged in yet"])
+        if not token and (rejection := restrictions.reject_unauthenticated(listener, body)) is not None:
+            return rejection
         _log.debug("passing a request on", extra=values(method=request.method, path=path))
         try:
             reply = await self._reply(request, path, token, body)
@@ -234,7 +241,7 @@ class Proxy:
             return Stream(reply.status, reply.rest, reply.headers)
         if use and token == self._token and path in _ABOUT_A_TOKEN and reply.status == 200:
             reply = reply._replace(body=_without_token(reply.body, self._token))
-        return Answer(reply.status, reply.body, reply.headers)
+        return Answer(reply.status, restrictions.redact(listener, path, reply.body), reply.headers)
 
     async def _reply(self, request: HttpRequest, path: str, token: str, body: bytes) -> Reply:
         """The answer of the server, or the one in the cache. Raises Unreachable."""

@@ -94,7 +94,10 @@ class BlockReader:
         try:
             values[name] = kind.parse(value)
         except ValueError as error:
-            self.problem(item.line, f"{item.key}: {error}")
+            if item.key in known.ONCE_IGNORED:
+                self.notices.append(("warn", at(self.source, item.line, f"{item.key} is ignored: {error}")))
+            else:
+                self.problem(item.line, f"{item.key}: {error}")
 
     def unknown(
         self, item: Item, where: str, ignored: known.Known, names: list[str], protective: Container[str] = ()

@@ -80,7 +80,6 @@ LISTENER: Final = _known(
         "tls_acme_alpn_challenge_port": "the listener itself answers these challenges: forward port 443 to it",
     },
     error={
-        "tls_key_exchange_preferences": "key exchange always follows OpenSSL's defaults",
         "chroot_namespace": "a listener cannot be restricted to a namespace",
         "x_forwarded_for_client_cert_keep_not_forwarded x_forwarded_for_client_cert_keep_unauthorized": (
             "the header with a client's certificate is only accepted from an authorized proxy"
@@ -100,3 +99,11 @@ TELEMETRY: Final = _known(
         ),
     },
 )
+
+ONCE_IGNORED: Final = frozenset({
+    "cache_static_secrets", "disable_caching_dynamic_secrets", "disable_replication_status_endpoints",
+    "enable_unauthenticated_access", "max_json_token", "max_token_header_size", "plugin_file_permissions",
+    "plugin_file_uid", "static_secret_token_capability_refresh_behavior",
+    "static_secret_token_capability_refresh_interval", "tls_key_exchange_preferences",
+})  # fmt: skip
+"""Directives that a release ignored. It started with any value for them, so an invalid one is only a warning."""

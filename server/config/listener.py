@@ -26,6 +26,11 @@ from .values import (
 )
 
 MIB = 1 << 20
+_REDACTED = {
+    "redact_addresses": ("leader_address", "leader_cluster_address"),
+    "redact_cluster_name": ("cluster_name",),
+    "redact_version": ("version", "caveau_version", "build_date"),
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +64,9 @@ class ListenerConfig:
     """tls12 or tls13"""
     tls_cipher_suites: tuple[str, ...] = directive(STRINGS, (), example='["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"]')
     """suites for TLS 1.2, by their IANA or Go names; OpenSSL's defaults where unset"""
+    tls_key_exchange_preferences: tuple[str, ...] = directive(STRINGS, (), example='["X25519", "CurveP256"]')
+    """allowed key exchanges, in order of preference: `X25519MLKEM768`, `X25519`, `CurveP256`, `CurveP384` or
+    `CurveP521`; OpenSSL's defaults where unset. With `tls_require_and_verify_client_cert`, only one is offered"""
     tls_require_and_verify_client_cert: bool = directive(FLAG, False)
     """refuse the connections of clients without a valid certificate"""
     tls_disable_client_certs: bool = directive(FLAG, False)
@@ -204,6 +212,11 @@ class ListenerConfig:
     @property
     def idle_seconds(self) -> float:
         return self.http_idle_timeout or self.http_read_timeout or self.http_read_header_timeout
+
+    @property
+    def redacted_fields(self) -> frozenset[str]:
+        """The fields of status responses whose values are hidden."""
+        return frozenset(key for setting, keys in _REDACTED.items() if getattr(self, setting) for key in keys)
 
     def response_headers(self, status: int) -> dict[str, str]:
         """The configured headers for a status. An exact code has precedence over its class, and a class over

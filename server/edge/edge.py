@@ -47,11 +47,6 @@ _FORM = "application/x-www-form-urlencoded"
 _MERGE_PATCH = "application/merge-patch+json"
 _METRICS_ONLY = frozenset({"sys/health", "sys/metrics"})
 _OF_SNAPSHOTS = ("read_snapshot_id", "recover_snapshot_id")
-_REDACTED = {
-    "redact_addresses": frozenset({"leader_address", "leader_cluster_address"}),
-    "redact_cluster_name": frozenset({"cluster_name"}),
-    "redact_version": frozenset({"version", "caveau_version", "build_date"}),
-}
 
 
 class Edge:
@@ -77,7 +72,7 @@ class Edge:
         self._deleted_by_body = frozenset(
             f"sys/{each.template}" for each in routes if each.op == "delete" and each.params.specs
         )
-        self._redacted = frozenset[str]().union(*(keys for name, keys in _REDACTED.items() if getattr(listener, name)))
+        self._redacted = listener.redacted_fields
         self.for_clients = False  # and not for other processes or nodes, which count their answers themselves
         self._answered: dict[int, Counter] = {}  # by status
 

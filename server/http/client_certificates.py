@@ -16,6 +16,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from OpenSSL import SSL, crypto
 
+from . import key_exchange
+
 T = TypeVar("T")
 
 _AT_A_TIME = 32 << 10  # bytes; larger buffers are slower to allocate
@@ -31,9 +33,14 @@ class ClientCertificateContext(ssl.SSLContext):
     own: SSL.Context
 
     @classmethod
-    def create(cls, like: ssl.SSLContext, certificates: bytes, key: bytes) -> ClientCertificateContext:
-        """``certificates`` and ``key`` are those that ``like`` has loaded (PEM)."""
+    def create(
+        cls, like: ssl.SSLContext, certificates: bytes, key: bytes, groups: Sequence[str] = (), *, asks: bool = True
+    ) -> ClientCertificateContext:
+        """``certificates`` and ``key`` are those that ``like`` has loaded (PEM). ``groups`` restricts the key exchange.
+        Without ``asks``, that is its only purpose, and clients are not asked for certificates."""
         own = SSL.Context(SSL.TLS_SERVER_METHOD)
+        if groups and not key_exchange.offer(own, groups):
+            raise ValueError(f"OpenSSL does not support {', '.join(groups)}")
         own.set_min_proto_version(like.minimum_version)
         own.set_max_proto_version(like.maximum_version)
         own.set_options(_OPTIONS)
@@ -50,7 +57,8 @@ class ClientCertificateContext(ssl.SSLContext):
             own.add_extra_chain_cert(each)
         own.use_privatekey(crypto.load_privatekey(crypto.FILETYPE_PEM, key).to_cryptography_key())  # type: ignore[arg-type]
         own.check_privatekey()
-        own.set_verify(SSL.VERIFY_PEER, lambda *_: True)
+        if asks:
+            own.set_verify(SSL.VERIFY_PEER, lambda *_: True)
         made = cls(ssl.PROTOCOL_TLS_SERVER)
         made.own = own
         return made

@@ -10,10 +10,11 @@ import sys
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from ...framework.trust import pem_mistake
 from ..config import ConfigError, ListenerConfig
+from . import key_exchange
 
 if TYPE_CHECKING:
     from .client_certificates import ClientCertificateContext
@@ -51,6 +52,12 @@ class ServerContext(ssl.SSLContext):
     files: tuple[bytes, bytes] | None = None
     with_client_certificates: ClientCertificateContext | None = None
     """The same, but asks for client certificates. Available after ``prepare``."""
+    groups: tuple[str, ...] = ()
+    with_all_groups: ClientCertificateContext | None = None
+    """If the key exchange is restricted to ``groups``, this one accepts the connections (see ``key_exchange.py``)."""
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> Any:
+        return (self.with_all_groups or super()).wrap_bio(*arguments, **options)
 
     def prepare(self) -> None:
         """Create ``with_client_certificates``, if clients may be asked. This takes a moment."""
@@ -61,7 +68,7 @@ class ServerContext(ssl.SSLContext):
         from .client_certificates import ClientCertificateContext
 
         try:
-            self.with_client_certificates = ClientCertificateContext.create(self, *self.files)
+            self.with_client_certificates = ClientCertificateContext.create(self, *self.files, self.groups)
         except (Error, ValueError) as error:
             _log.error("clients cannot log in with certificates, because the server's own cannot be used: %s", error)
         self.files = None
@@ -82,7 +89,23 @@ def server_context(listener: ListenerConfig) -> ServerContext:
     context = without_files(listener)
     _load_chain(context, listener)
     _check_clients(context, listener)
+    if listener.tls_key_exchange_preferences:
+        _restrict_key_exchange(context, listener)
     return context
+
+
+def _restrict_key_exchange(context: ServerContext, listener: ListenerConfig) -> None:
+    from OpenSSL.SSL import Error  # takes long to import
+
+    from .client_certificates import ClientCertificateContext
+
+    context.groups = key_exchange.restrict(context, listener)
+    if context.groups and not listener.tls_require_and_verify_client_cert:
+        files = Path(listener.tls_cert_file).read_bytes(), Path(listener.tls_key_file).read_bytes()
+        try:
+            context.with_all_groups = ClientCertificateContext.create(context, *files, context.groups, asks=False)
+        except (Error, ValueError) as error:
+            _log.warning("%s: tls_key_exchange_preferences may not be enforced: %s", listener.origin, error)
 
 
 def check_dates(listener: ListenerConfig) -> None:

@@ -266,3 +266,25 @@ def test_the_command_serves_a_unix_socket_too(caveau: Server, tmp_path: Path) ->
         assert process.returncode == 0
         assert "reloaded" in log
     assert not (tmp_path / "socket").exists()
+
+
+def test_a_listener_enforces_the_settings_that_hide_or_limit_the_api(caveau: Server, home: Home) -> None:
+    settings = """
+        redact_version = true
+        disable_unauthed_rekey_endpoints = true
+        disable_unauthed_generate_root_endpoints = true
+        disable_replication_status_endpoints = true
+        max_token_header_size = 200
+        max_unauthenticated_request_size = 100
+        telemetry { disallow_metrics = true }
+    """
+    with proxy(caveau, home, token="", listener=settings) as address:
+        status = asked(address, "/v1/sys/seal-status")[2]
+        assert (status["version"], status["sealed"]) == ("", False)
+        for path in ("/v1/sys/rekey/init", "/v1/sys//%72ekey/init/", "/v1/sys/generate-root/attempt",
+                     "/v1/sys/replication/status", "/v1/sys/metrics", "/agent/v1/metrics"):  # fmt: skip
+            assert "is disabled" in asked(address, path)[2]["errors"][0]
+        assert asked(address, "/v1/sys/health", X_Vault_Token="x" * 201)[0] == 400
+        body = {"input": "A" * 200}
+        assert asked(address, "/v1/sys/tools/hash", "POST", body)[0] == 413
+        assert asked(address, "/v1/sys/tools/hash", "POST", body, X_Vault_Token=caveau.token)[0] == 200

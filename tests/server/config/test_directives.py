@@ -187,12 +187,17 @@ def test_what_vault_ignores_is_ignored_with_a_warning(text, message):
 
 
 @pytest.mark.parametrize("text", [
-    'chroot_namespace = "team"', 'tls_key_exchange_preferences = ["X25519"]',
+    'chroot_namespace = "team"',
     "x_forwarded_for_client_cert_keep_unauthorized = true",
 ])  # fmt: skip
 def test_a_server_does_not_start_with_less_protection_than_its_file_says(text):
     with pytest.raises(ConfigError, match=f"f:2: {text.split()[0]}: "):
         decode(f'listener "tcp" {{\n {text}\n}}', "f")
+
+
+def test_an_invalid_value_is_a_warning_if_a_release_ignored_the_directive():
+    ((level, text),) = decode('listener "tcp" {\n max_json_token = "many"\n}', "f")["notices"]
+    assert (level, text) == ("warn", "f:2: max_json_token is ignored: cannot parse 'many' as int")
 
 
 def test_a_directive_that_is_refused_can_be_switched_off():

@@ -214,6 +214,35 @@ async def test_tls_cipher_suites(authority, tls):
 
 
 @both_loops
+@pytest.mark.parametrize("mode", ["plain", "asks for certificates", "requires certificates"])
+async def test_tls_key_exchange_preferences(authority, tls, ann, caplog, mode):
+    requires = mode == "requires certificates"
+    config = tls(
+        tls_key_exchange_preferences=("X25519", "CurveP384", "CurveP256", "Kyber"),
+        tls_require_and_verify_client_cert=requires,
+        tls_client_ca_file="" if mode == "plain" else str(authority.pem),
+    )
+    accepted = []
+    async with serving(config) as listener:
+        for curve in ("prime256v1", "secp384r1", "secp521r1"):
+            context = client_context(authority, ann)
+            context.set_ecdh_curve(curve)
+            with contextlib.suppress(ssl.SSLError, ConnectionError):
+                assert (await ask(listener, context)).startswith(b"HTTP/1.1 200")
+                accepted.append(curve)
+    assert accepted == (["prime256v1"] if requires else ["prime256v1", "secp384r1"])
+    assert "Kyber is not supported" in caplog.text
+    assert ("only prime256v1 is offered" in caplog.text) is requires
+
+
+@both_loops
+async def test_a_listener_starts_with_a_warning_if_no_key_exchange_is_supported(authority, tls, caplog):
+    async with serving(tls(tls_key_exchange_preferences=("Kyber",))) as listener:
+        assert (await ask(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
+    assert "tls_key_exchange_preferences cannot be enforced" in caplog.text
+
+
+@both_loops
 async def test_insecure_cipher_suites_are_left_out_with_a_warning(authority, tls, caplog):
     suites = ("TLS_RSA_WITH_RC4_128_SHA", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384")
     async with serving(tls(tls_max_version="tls12", tls_cipher_suites=suites)) as listener:

@@ -1,0 +1,59 @@
+"""Enforces the settings of a listener that hide or limit parts of the server's API."""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import re
+from contextlib import suppress
+from typing import Final
+from urllib.parse import unquote
+
+from ...server.config import ListenerConfig
+from ...server.http.answer import Answer, errors
+
+# Metrics and status can also be requested in a namespace, which is a prefix of the path.
+_DISABLED_PATHS: Final = {
+    "disallow_metrics": re.compile(r"/v1/(.+/)?sys/metrics|/(agent|proxy)/v1/metrics"),
+    "disable_replication_status_endpoints": re.compile(r"/v1/(.+/)?sys/replication/status"),
+    "disable_unauthed_rekey_endpoints": re.compile(r"/v1/(root/)?sys/rekey(-recovery-key)?/(init|update|verify)"),
+    "disable_unauthed_generate_root_endpoints": re.compile(r"/v1/(root/)?sys/generate-root(/attempt|/update)?"),
+}
+_STATUS_PATHS: Final = re.compile(r"/v1/(.+/)?sys/(health|seal-status|leader|unseal)")
+
+
+def _canonical(path: str) -> str:
+    return posixpath.normpath("/" + unquote(path).lstrip("/"))
+
+
+def reject_path(listener: ListenerConfig, path: str) -> Answer | None:
+    """Return the error response if the listener does not serve ``path``."""
+    for setting, pattern in _DISABLED_PATHS.items():
+        if getattr(listener, setting) and pattern.fullmatch(_canonical(path)):
+            return errors(403, [f"this endpoint is disabled by {setting} of the agent's listener"])
+    return None
+
+
+def reject_token(listener: ListenerConfig, token: str) -> Answer | None:
+    """Return the error response if the client's token is too long."""
+    if 0 < listener.max_token_header_size < len(token):
+        return errors(400, ["authentication token exceeds max_token_header_size of the agent's listener"])
+    return None
+
+
+def reject_unauthenticated(listener: ListenerConfig, body: bytes) -> Answer | None:
+    """Return the error response if the body of a request without a token is too large. The default limit is left to the
+    server, whose own limit may be higher."""
+    limit = listener.max_unauthenticated_request_size
+    if 0 < limit < len(body) and limit != ListenerConfig().max_unauthenticated_request_size:
+        return errors(413, ["http: request body exceeds max_unauthenticated_request_size of the agent's listener"])
+    return None
+
+
+def redact(listener: ListenerConfig, path: str, body: bytes) -> bytes:
+    """Return the body of a response without the values that the listener's ``redact_*`` settings hide."""
+    hidden = listener.redacted_fields
+    if hidden and _STATUS_PATHS.fullmatch(_canonical(path)):
+        with suppress(ValueError, AttributeError):  # it is not a JSON object
+            return json.dumps({key: "" if key in hidden else value for key, value in json.loads(body).items()}).encode()
+    return body

@@ -1,0 +1,70 @@
+"""The only ways in which the current commit may be incompatible with a previous release.
+
+A change belongs here only if it closes a security hole or corrects a wrong result. That Vault behaves differently is
+not a reason. If operators have to act, add a row to docs/upgrading.md too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Accepted:
+    """``pattern`` is searched in the description of a regression. ``releases`` are those that behaved differently."""
+
+    reason: str
+    pattern: str
+    releases: tuple[str, ...] = ("8a6bddb",)
+
+
+class SecurityFix(Accepted): ...
+
+
+class CorrectedResult(Accepted): ...
+
+
+class ReleasesDiffer(Accepted):
+    """Two releases contradict each other, and the later one is kept. No new entry can be of this kind."""
+
+
+RESPONSES = (
+    CorrectedResult(
+        "writing config/ca again replaced the CA key, so that hosts rejected all new certificates",
+        r"POST \$ssh/config/ca .* => fails with 400 .*keys are already configured",
+    ),
+    CorrectedResult(
+        "an empty patch of a secret that does not exist reported success",
+        r"PATCH \$kv2/metadata/zq-\$n => fails with 404",
+    ),
+    CorrectedResult(
+        "imported keys now derive with HKDF, which has no kdf_mode: Vault could not decrypt their ciphertexts",
+        r"GET \$transit/keys/d => lacks data\.kdf_mode",
+    ),
+    ReleasesDiffer(
+        "since c20ecf6a, the OpenAPI document has its schemas in components, and Vault's names for paths",
+        r"(sys/internal/specs/openapi|\?help=).* => lacks (openapi\.)?paths\./",
+    ),
+)
+CONFIGURATIONS: tuple[Accepted, ...] = ()
+PYTHON_API = (
+    CorrectedResult("a route without a template silently declared nothing", r" now requires template$", ("c20ecf6a",)),
+    ReleasesDiffer(
+        "c20ecf6a inserted a field before the last ones, which are passed as keywords",
+        r"\.(Auth no longer takes (group_aliases|internal)|Response no longer takes stream) at position",
+    ),
+)
+
+
+def unexplained(release: str, regressions: Iterable[str], accepted: Sequence[Accepted]) -> list[str]:
+    """Return the regressions since ``release`` that no entry accepts, and the entries that accept none."""
+    entries = [entry for entry in accepted if release in entry.releases]
+    problems, used = [], set()
+    for regression in regressions:
+        matching = {entry for entry in entries if re.search(entry.pattern, regression)}
+        used |= matching
+        if not matching:
+            problems.append(f"since {release}: {regression}")
+    return problems + [f"unused for {release}: {entry}" for entry in entries if entry not in used]
