@@ -156,12 +156,17 @@ def compile_template(template: str, *, folder: bool) -> re.Pattern[str]:
     return re.compile(pattern + ("/?" if folder else ""), re.ASCII | re.DOTALL)
 
 
-def route(op: str, *templates: str, **flags: Any) -> Callable[[Handler], Handler]:
-    """Declare a method as the handler of ``op`` on each of ``templates``. The ``flags`` are described at
-    Declaration."""
+def route(
+    op: str, template: str, *more_templates: str, writes: bool | None = None, **flags: Any
+) -> Callable[[Handler], Handler]:
+    """Declare a method as the handler of ``op`` on each of the templates. The ``flags`` are described at Declaration.
+    By default, ``writes`` follows from the operation."""
     if op not in METHODS:
         raise TypeError(f"unknown operation {op!r}")
-    declarations = [Declaration(op, each, **{"writes": op in _WRITES, **flags}) for each in reversed(templates)]
+    if not isinstance(template, str):
+        raise TypeError(f'a route needs a path template, as in @{op}("keys/{{name}}")')
+    writes = op in _WRITES if writes is None else writes
+    declarations = [Declaration(op, each, writes, **flags) for each in reversed((template, *more_templates))]
     return marker("_routes", declarations, "a handler")
 
 
