@@ -7,6 +7,7 @@ import dataclasses
 import importlib
 import inspect
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -51,6 +52,14 @@ def subclasses(record: Any) -> set[Any]:
     return {record}.union(*map(subclasses, record.__subclasses__()))
 
 
+@cache
+def stored_records() -> set[Any]:
+    """The classes of all records that the product stores."""
+    read = {each for module in [*modules()] for each in named(*module)}
+    records = set().union(*map(subclasses, read | BY_KIND))
+    return {each for each in records if each.__module__.partition(".")[2].startswith(FOLDERS)}
+
+
 def released_fields(record: Any, released: Path) -> set[str] | None:
     """The fields that the class itself had in the released version. None if it did not exist."""
     file = released / "caveau" / Path(inspect.getfile(record)).relative_to(ROOT)
@@ -77,8 +86,7 @@ def test_new_fields_of_records_are_later_fields(tmp_path: Path) -> None:
     """Otherwise the nodes of a cluster that still have the released version fail on each new record. Declare the field
     with ``later_field``, see ``framework/stored_record.py``."""
     unpack(tmp_path)
-    read = {each for module in [*modules()] for each in named(*module)}
-    records = set().union(*map(subclasses, read | BY_KIND))
+    records = stored_records()
     assert len(records) > 100
     own = {base for each in records for base in each.__mro__ if base.__module__.partition(".")[2].startswith(FOLDERS)}
     found = {f"{each.__module__}.{each.__name__}": new_fields(each, tmp_path) for each in own}
