@@ -258,6 +258,8 @@ def bao_server_sealed(config: str = BAO_CONFIG) -> contextlib.AbstractContextMan
     return _from_config([bao_binary()], config)
 
 
-def caveau_server_sealed(config: str = CAVEAU_CONFIG) -> contextlib.AbstractContextManager[Server]:
+def caveau_server_sealed(
+    config: str = CAVEAU_CONFIG, *, program: Sequence[str] = CAVEAU
+) -> contextlib.AbstractContextManager[Server]:
     """A Caveau that nobody has initialised yet; ``$PORT`` and ``$HOME`` in ``config`` are filled in."""
-    return _from_config(CAVEAU, config)
+    return _from_config([*program], config)

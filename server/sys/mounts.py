@@ -273,7 +273,7 @@ def describe(mount: Mount) -> dict[str, Any]:
         "running_plugin_version": mount.version,
         "running_sha256": mount.sha256,
     }
-    if entry.type not in _OWN_TYPES and not entry.registered and not entry.old_type:
+    if entry.type not in _OWN_TYPES and not entry.registered:
         shown["deprecation_status"] = "supported"
     return shown
 

@@ -967,6 +967,11 @@ INTENDED = (
         aspect=r"status|body|type warnings",
     ),
     Intended(
+        "a mount of the type generic has a deprecation status, like other built-in engines",
+        request=r"GET sys/mounts/g-\$n",
+        aspect=r"keys (data\.)?deprecation_status",
+    ),
+    Intended(
         "an item of a batch must be an object",
         aspect="status|error",
         request=r'POST \$transit/(sign|verify|hmac)/\w+ \{"batch_input": \[null\]\}',

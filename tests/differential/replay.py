@@ -167,11 +167,10 @@ def dismount(case: Case, name: str, side: Side) -> None:
         side.ask(request)
 
 
-def play_alone(case: Case, name: str, side: Side) -> None:
-    """Send the requests of a case to one server, whatever it answers. ``name``: what ``$n`` stands for."""
+def play_alone(case: Case, name: str, side: Side) -> list[tuple[Request, Answer]]:
+    """Send the requests of a case to one server, and return them with its responses. ``name``: the value of ``$n``."""
     side.variables |= _names(case, name)
-    for request in _prepared(case, name):
-        _ = _until_ready(side, request) if request.wait else side.ask(request)
+    return [(each, _until_ready(side, each) if each.wait else side.ask(each)) for each in _prepared(case, name)]
 
 
 def _names(case: Case, name: str) -> dict[str, str]:

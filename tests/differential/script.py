@@ -110,6 +110,6 @@ def parse(text: str, area: str) -> list[Case]:
     return cases
 
 
-def load() -> list[Case]:
+def load(directory: Path = CASES) -> list[Case]:
     """Every case of every transcript, in the order of the files' names."""
-    return [case for path in sorted(CASES.glob("*.txt")) for case in parse(path.read_text(), path.stem)]
+    return [case for path in sorted(directory.glob("*.txt")) for case in parse(path.read_text(), path.stem)]

@@ -6,10 +6,16 @@ import json
 
 import pytest
 from caveau.tests.auth.kubernetes_api import Api
+from caveau.tests.differential.script import Case
 from caveau.tests.postgresql import Cluster
 from caveau.tests.rabbitmq import PASSWORD, ROOT, RabbitMq
 
 _DATABASE = "compared"
+
+
+def needs_slow_service(case: Case) -> bool:
+    """Whether a case needs RabbitMQ or a real API server of Kubernetes, which take long to start."""
+    return "cluster" in case.needs or any("$mquri" in each.line for each in case.requests)
 
 
 def postgresql_variables(cluster: Cluster) -> dict[str, str]:

@@ -15,6 +15,7 @@ from caveau.tests.differential.script import Case, load
 from caveau.tests.differential.services import (
     api_variables,
     cluster_variables,
+    needs_slow_service,
     postgresql_variables,
     rabbitmq_variables,
 )
@@ -29,11 +30,6 @@ AT_LEAST = 0.99
 
 def _cases() -> list[Case]:
     return [*load(), *sweep(8)]
-
-
-def _needs_slow_service(case: Case) -> bool:
-    """Whether a case needs RabbitMQ or a real API server of Kubernetes, which take long to start."""
-    return "cluster" in case.needs or any("$mquri" in each.line for each in case.requests)
 
 
 def _report(
@@ -69,7 +65,7 @@ def test_caveau_agrees_with_vault(
         variables |= rabbitmq_variables(request.getfixturevalue("rabbitmq")) | cluster_variables(request)
         compared = cases
     else:
-        compared = [case for case in cases if not _needs_slow_service(case)][::share]
+        compared = [case for case in cases if not needs_slow_service(case)][::share]
     report = _report(compared, recording, record_property, variables)
     if RECORDING:
         recording.save(cases)

@@ -1,0 +1,85 @@
+"""Replays the differential scenarios against one version, and finds the responses that a later version has broken."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import orjson
+from caveau.tests.differential.compare import Answer, even_out
+from caveau.tests.differential.replay import play_alone, started, with_tokens
+from caveau.tests.differential.script import Case
+from caveau.tests.peers import caveau_server, caveau_server_sealed
+
+_PAYLOAD = ("data", "auth", "wrap_info")
+_RANDOM_KEY = re.compile(r"(?=.*[A-Z0-9])[A-Za-z0-9]{24,}")  # such as accessors and client IDs
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """What a client can depend on in one response. ``request`` is ``AREA: CASE: LINE``."""
+
+    request: str
+    status: int
+    fields: frozenset[str]
+    error: str
+
+    @property
+    def succeeded(self) -> bool:
+        return 200 <= self.status < 400
+
+
+def replay(cases: Iterable[Case], program: Sequence[str], variables: dict[str, str]) -> list[Result]:
+    """Send the requests of all cases to servers that ``program`` starts."""
+    results = []
+    with started(lambda: caveau_server(program=program)) as shared:
+        with_tokens(shared).variables |= variables
+        for number, case in enumerate(cases):
+            if case.sealed:
+                with started(lambda: caveau_server_sealed(program=program)) as side:
+                    exchanges = play_alone(case, f"c{number}", side)
+            else:
+                exchanges = play_alone(case, f"c{number}", shared)
+            results += [result(f"{case.area}: {case.name}: {sent.line}", answer) for sent, answer in exchanges]
+    return results
+
+
+def result(request: str, answer: Answer) -> Result:
+    if not 200 <= answer.status < 400:
+        return Result(request, answer.status, frozenset(), answer.body[:200].decode(errors="replace").strip())
+    try:
+        body = answer.json
+    except orjson.JSONDecodeError:
+        return Result(request, answer.status, frozenset({"<body>"} if answer.body else ()), "")
+    if isinstance(body, dict) and "request_id" in body and not any(map(body.get, _PAYLOAD)) and body.get("warnings"):
+        body = None  # it only has warnings, so it becomes a 204 once their cause is fixed
+    return Result(request, answer.status, frozenset(_fields(body, "")), "")
+
+
+def _fields(value: Any, parent: str) -> Iterator[str]:
+    """Yield the path of every field, such as ``data.keys[].name``, with placeholders for random names."""
+    if isinstance(value, list):
+        for item in value:
+            yield from _fields(item, f"{parent}[]")
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            name = _RANDOM_KEY.sub("<id>", even_out(key))
+            path = f"{parent}.{name}" if parent else name
+            yield path
+            yield from _fields(item, path)
+
+
+def regressions(released: Iterable[Result], current: Iterable[Result]) -> Iterator[str]:
+    """Describe each request that now fails, each field that has disappeared, and each denial that is now a success."""
+    for old, new in zip(released, current, strict=True):
+        if old.succeeded and not new.succeeded:
+            yield f"{old.request} => fails with {new.status} {new.error}"
+        elif old.status == 403 and new.succeeded:
+            yield f"{old.request} => is no longer denied"
+        elif old.succeeded:
+            missing = old.fields - new.fields
+            for path in sorted(missing):
+                if path.rpartition(".")[0].removesuffix("[]") not in missing:
+                    yield f"{old.request} => lacks {path}"
