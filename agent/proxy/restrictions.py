@@ -11,6 +11,7 @@ from urllib.parse import unquote
 
 from ...server.config import ListenerConfig
 from ...server.http.answer import Answer, errors
+from ...server.http.redaction import redacted_fields
 
 # Metrics and status can also be requested in a namespace, which is a prefix of the path.
 _DISABLED_PATHS: Final = {
@@ -52,7 +53,7 @@ def reject_unauthenticated(listener: ListenerConfig, body: bytes) -> Answer | No
 
 def redact(listener: ListenerConfig, path: str, body: bytes) -> bytes:
     """Return the body of a response without the values that the listener's ``redact_*`` settings hide."""
-    hidden = listener.redacted_fields
+    hidden = redacted_fields(listener)
     if hidden and _STATUS_PATHS.fullmatch(_canonical(path)):
         with suppress(ValueError, AttributeError):  # it is not a JSON object
             return json.dumps({key: "" if key in hidden else value for key, value in json.loads(body).items()}).encode()

@@ -26,11 +26,6 @@ from .values import (
 )
 
 MIB = 1 << 20
-_REDACTED = {
-    "redact_addresses": ("leader_address", "leader_cluster_address"),
-    "redact_cluster_name": ("cluster_name",),
-    "redact_version": ("version", "caveau_version", "build_date"),
-}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -212,11 +207,6 @@ class ListenerConfig:
     @property
     def idle_seconds(self) -> float:
         return self.http_idle_timeout or self.http_read_timeout or self.http_read_header_timeout
-
-    @property
-    def redacted_fields(self) -> frozenset[str]:
-        """The fields of status responses whose values are hidden."""
-        return frozenset(key for setting, keys in _REDACTED.items() if getattr(self, setting) for key in keys)
 
     def response_headers(self, status: int) -> dict[str, str]:
         """The configured headers for a status. An exact code has precedence over its class, and a class over

@@ -31,6 +31,7 @@ from ..http.answer import Answer, errors
 from ..http.cors import METHODS
 from ..http.forwarded import client_address, client_certificates
 from ..http.http_request import HttpRequest, Target
+from ..http.redaction import redacted_fields
 from ..http.request_headers import RequestHeaders
 from ..requests.request import Incoming, new_request_id
 from ..ui import files
@@ -72,7 +73,7 @@ class Edge:
         self._deleted_by_body = frozenset(
             f"sys/{each.template}" for each in routes if each.op == "delete" and each.params.specs
         )
-        self._redacted = listener.redacted_fields
+        self._redacted = redacted_fields(listener)
         self.for_clients = False  # and not for other processes or nodes, which count their answers themselves
         self._answered: dict[int, Counter] = {}  # by status
 

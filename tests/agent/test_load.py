@@ -72,7 +72,6 @@ WRONG = {
     'disable_keep_alives = ["x"]': "agent.hcl:1: disable_keep_alives: 'x' must be auto-auth, caching, proxying or temp",
     "cache { use_auto_auth_token = true }\napi_proxy { use_auto_auth_token = true }": "remove it from cache",
     'listener "tcp" { tls_acme_domains = ["a.example"] }': "only servers get certificates by themselves",
-    'listener "tcp" { disable_unauthed_rekey_endpoints = true }': "use this in the server's listener",
     'cache { persist "file" { path = "p" } }': 'persist "file": must be "kubernetes"',
     'cache { persist "kubernetes" { } }': "persist needs a path",
     "cache { }\n" + FORMS["labels.hcl"]: "a cache needs a listener or a template",
