@@ -303,6 +303,11 @@ class Engine:
         """Whether only requests with a token can call ``route`` now."""
         return route.auth
 
+    async def has_case_sensitive_names(self, storage: ReadView) -> bool:
+        """Return whether this mount is configured to distinguish letter case in names that routes declare as not
+        case-sensitive."""
+        return False
+
     def load(self, route: Route, captures: Mapping[str, str], data: Mapping[str, Any]) -> tuple[Params, list[str]]:
         """The parameters of a request to ``route``, and warnings about them."""
         return route.params.load(data, captures)

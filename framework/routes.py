@@ -10,6 +10,9 @@
 ``{name}`` matches a word of letters, digits, ``_``, ``-`` and ``.``; in ``{name:account}`` it may also contain ``@``.
 ``{name:nested}`` may also contain slashes. ``{name:segment}`` matches one path segment, and ``{name:path}`` anything,
 including slashes. ``[/...]`` is optional. The path of a list or scan may end in ``/``.
+
+A handler uses a captured name as it is. If a name has several spellings, its parameter declares that with a ``Wire``
+such as ``LOWER_NAME`` or one from ``name_wire``, so that the server normalizes it before it authorizes the request.
 """
 
 from __future__ import annotations
@@ -86,13 +89,14 @@ class Route(Declaration):
     handler: str
     params: type[Params]
     doc: str
-    ignores_case: bool = False  # whether the path has a name that is not case-sensitive
+    normalized: tuple[str, ...] = ()  # the captures that have several spellings, in their order in the path
 
     @classmethod
     def of(cls, declaration: Declaration, handler: str, params: type[Params], doc: str) -> Route:
         declared = {name: getattr(declaration, name) for name in Declaration.__slots__}
-        ignores_case = any(params.specs[name].wire.ignores_case for name in captures(declaration.template))
-        return cls(**declared, handler=handler, params=params, doc=doc, ignores_case=ignores_case)
+        wires = {name: params.specs[name].wire for name in captures(declaration.template)}
+        normalized = tuple(name for name, wire in wires.items() if wire.ignores_case or wire.normalize)
+        return cls(**declared, handler=handler, params=params, doc=doc, normalized=normalized)
 
     @property
     def path_field(self) -> Spec | None:

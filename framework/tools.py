@@ -13,6 +13,7 @@ from .base64text import decode_input
 from .errors import InvalidRequest
 from .messages import Response
 from .params import Field, Params
+from .wire import NUMBER_OR_WORD
 
 HASHES = {f"sha{family}-{bits}": f"sha{bits}" if family == 2 else f"sha3_{bits}"
           for family in (2, 3) for bits in (224, 256, 384, 512)}  # fmt: skip
@@ -34,7 +35,7 @@ class HashParams(Params):
 
 class RandomParams(Params):
     bytes: Annotated[int, Field("Number of bytes.")] = 32
-    urlbytes: Annotated[str, Field("Number of bytes, as part of the path.", path=True)] = ""
+    urlbytes: Annotated[str, Field("Number of bytes, as part of the path.", NUMBER_OR_WORD, path=True)] = ""
     format: Annotated[str, Field("Encoding of the answer: base64 or hex.")] = "base64"
     source: Annotated[
         str, Field("Source of entropy: platform, seal or all. If the seal has none, the platform's is used.")

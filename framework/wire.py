@@ -26,6 +26,8 @@ class Wire:
     zero: Callable[[], Any]  # what JSON null means
     ignores_case: bool = False  # whether texts that differ only in letter case mean the same
     splits: bool = False  # whether a text with commas means several values
+    normalize: Callable[[str], str] | None = None
+    """For a name in a path: what the server applies to it before authorization. See ``name_wire``."""
 
 
 _GO_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -251,16 +253,38 @@ def type_name(raw: Any) -> str:
     return {dict: "object", list: "array", str: "string", bool: "boolean", type(None): "null"}.get(type(raw), "number")
 
 
+def name_wire(normalize: Callable[[str], str], *, ignores_case: bool = False) -> Wire:
+    """Declare a type of name that has several spellings. ``normalize`` returns the canonical one, and is idempotent.
+
+    Policies see the canonical name, and so does the handler. A handler that changed a name itself would act on an
+    object other than the one that was authorized.
+    """
+    return Wire("string", {"type": "string"}, lambda raw: normalize(_string(raw)), str, ignores_case, False, normalize)
+
+
+def _decimal(text: str) -> str:
+    try:
+        return str(_int(text)) if text.strip() else text
+    except ValueError:
+        return text
+
+
 STRING = Wire("string", {"type": "string"}, _string, str)
 LINE = Wire("string", {"type": "string"}, lambda raw: _string(raw).rstrip("\r\n"), str)
 """A secret of one line, without the line end of the file that it may have been read from."""
 COMMA_TEXT = Wire("string", {"type": "string"}, _string, str, splits=True)
 """A text with commas, which the engine splits."""
 ANY_CASE = Wire("string", {"type": "string"}, _string, str, ignores_case=True)
-"""A name that is not case-sensitive, as the client has written it."""
+"""A name that is not case-sensitive, but is displayed as it was written. The canonical path has it in lower case."""
 LOWER_NAME = Wire("string", {"type": "string"}, _lower_name, str, ignores_case=True)
 """A name that is not case-sensitive, in lower case."""
-INT = Wire("int", {"type": "integer"}, _int, int)
+TRIMMED = name_wire(str.strip)
+"""A name without surrounding white space."""
+PATH_NAME = name_wire(lambda text: text.strip("/"))
+"""The path of a mount or a similar object, without leading and trailing slashes."""
+NUMBER_OR_WORD = name_wire(_decimal)
+"""A number in plain decimal notation, or any other text, such as ``latest``."""
+INT = Wire("int", {"type": "integer"}, _int, int, normalize=_decimal)
 NUMBER = Wire("float", {"type": "number", "format": "float"}, _number, float)
 BOOL = Wire("bool", {"type": "boolean"}, parse_bool, bool)
 SECONDS = Wire("duration (sec)", {"type": "string", "format": "duration"}, _seconds, int)

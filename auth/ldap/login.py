@@ -11,7 +11,7 @@ from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
 from ...framework.ldap.threads import DirectoryThreads
 from ...framework.optional_packages import extra
-from ...framework.wire import LINE
+from ...framework.wire import LINE, name_wire
 from ..members import can_ask, normal_name
 from .config import Config
 from .members import Members
@@ -25,7 +25,7 @@ _FAILED = "ldap operation failed: failed to bind as user"
 
 
 class LoginParams(Params):
-    username: Annotated[str, Field("Name of the user.")]
+    username: Annotated[str, Field("Name of the user.", name_wire(normal_name, ignores_case=True))]
     password: Annotated[str, Field("Password of the user.", LINE, sensitive=True)] = ""
 
 
@@ -44,9 +44,8 @@ class LoggingIn(Members):
             raise InvalidRequest("ldap backend not configured")
         if not config.settings.allows(req.remote_address):
             raise PermissionDenied
-        typed = normal_name(p.username)
-        user = await req.once(lambda: self._check(config, typed, p.password))
-        name = config.stored_name(typed)
+        user = await req.once(lambda: self._check(config, p.username, p.password))
+        name = config.stored_name(p.username)
         policies, groups = await self.granted(req.storage, name, user.groups)
         auth = config.settings.auth(
             req.remote_address,
@@ -54,7 +53,7 @@ class LoggingIn(Members):
             meta={"username": name},
             alias_name=name if config.username_as_alias else user.alias,
             alias_meta={"name": name},
-            internal={"username": typed, "password": p.password},
+            internal={"username": p.username, "password": p.password},
         )
         return Response(data={}, auth=replace(auth, policies=[*auth.policies, *policies], group_aliases=groups))
 

@@ -15,6 +15,9 @@ class Members(members.Members, Configured):
     async def spelling(self, storage: ReadView) -> Callable[[str], str]:
         return (await self.config(storage) or Config()).stored_name
 
+    async def has_case_sensitive_names(self, storage: ReadView) -> bool:
+        return (await self.config(storage) or Config()).case_sensitive_names
+
     @read("users/{name:some}")
     async def read_user(self, req: Request, p: members.Name) -> dict[str, Any]:
         """Show the policies and groups of a user."""

@@ -12,7 +12,7 @@ from ...framework.errors import InvalidCredentials, InvalidRequest, NotFound, Pe
 from ...framework.http_client import HttpClient
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
-from ...framework.wire import LINE
+from ...framework.wire import ANY_CASE, LINE
 from ..members import can_ask
 from .api import ApiError, Factor, Okta, Refused, Transaction
 from .config import Config, Configured
@@ -28,7 +28,7 @@ _LONGEST_NONCE = 256
 
 
 class LoginParams(Params):
-    username: Annotated[str, Field("Name of the user at Okta.")]
+    username: Annotated[str, Field("Name of the user at Okta.", ANY_CASE)]
     password: Annotated[str, Field("Password of the user.", LINE, sensitive=True)] = ""
     totp: Annotated[str, Field("Passcode of Okta Verify or Google Authenticator.", LINE, sensitive=True)] = ""
     provider: Annotated[str, Field("Whose second factor to use, if there are several: okta or google.")] = ""

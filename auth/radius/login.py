@@ -9,7 +9,7 @@ from ...framework import Auth, Field, Params, Request, Response, update
 from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceUnreachable
 from ...framework.optional_packages import extra
 from ...framework.storage import ReadView
-from ...framework.wire import LINE
+from ...framework.wire import LINE, name_wire
 from ..members import PolicyParams, Users, can_ask, normal_name
 from .config import Config, Configured, refuse_root
 
@@ -18,7 +18,7 @@ _LONGEST_QUESTION = 253
 
 
 class LoginParams(Params):
-    username: Annotated[str, Field("Name of the user.")] = ""
+    username: Annotated[str, Field("Name of the user.", name_wire(normal_name))] = ""
     password: Annotated[str, Field("Password of the user.", LINE, sensitive=True)] = ""
 
 
@@ -43,7 +43,7 @@ class RadiusLogins(Users, Configured):
         config = await self._needed(req.storage)
         if not config.settings.allows(req.remote_address):
             raise PermissionDenied
-        username = normal_name(p.username)
+        username = p.username
         await req.once(lambda: self._check(config, username, p.password))
         policies = await self._policies(req.storage, config, username)
         auth = config.settings.auth(

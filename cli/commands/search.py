@@ -15,6 +15,8 @@ def search(run: Invocation) -> int:
         query["expires_within"] = str(flags.number("expires-within") // durations.SECOND)
     if flags.on("data"):
         query["data"] = "true"
+    if flags.on("invalid-names"):
+        query["invalid_names"] = "true"
     with run.failing("Error searching"):
         answer = run.client.read("sys/search", query)
     found = (answer or {}).get("data") or {}
@@ -24,8 +26,16 @@ def search(run: Invocation) -> int:
     if not found["keys"]:
         return run.say("No secret found")
     parts = {"custom_metadata": "Custom metadata"} | ({"data": "Data"} if "data" in query else {})
-    rows = [(path, *(_line(shown.get(part)) for part in parts)) for path, shown in found["key_info"].items()]
+    rows = [
+        (_printable(path), *(_line(shown.get(part)) for part in parts)) for path, shown in found["key_info"].items()
+    ]
     return run.rows(rows, ("Path", *parts.values()))
+
+
+def _printable(path: str) -> str:
+    """Quote a name with control characters as Bash does, so that it can be pasted into another command."""
+    escaped = path.encode("unicode_escape").decode().replace("'", "\\'")
+    return path if path.isprintable() else f"$'{escaped}'"
 
 
 def _line(values: dict[str, str] | None) -> str:
@@ -45,6 +55,8 @@ SEARCH = Command(
         Flag("expires-within", "duration", "Find only secrets that expire within this time, the first ones first. The "
              "date is in their custom metadata, as expires=2027-01-31."),
         Flag("folder", "string", "Search only in this folder, such as secret/shop."),
+        Flag("invalid-names", "bool", "Find only secrets that an earlier release has stored under an invalid name, "
+             "such as a/../b. Rename them with 'caveau kv move'."),
         Flag("limit", "int", "Find at most this many secrets, up to 1000.", default=100),
     ),
 )  # fmt: skip

@@ -7,8 +7,10 @@ from typing import Annotated, Any
 from ...framework import Field, Request
 from ...framework.listing import listed
 from ...framework.params import PageParams
-from ...framework.wire import LOWER_NAME
+from ...framework.wire import LOWER_NAME, name_wire
 from ..stored_roles import RoleName
+
+_FOLDER = name_wire(lambda path: path.strip("/").lower(), ignores_case=True)
 
 
 class NestedName(RoleName):
@@ -16,10 +18,9 @@ class NestedName(RoleName):
 
 
 class Folder(PageParams):
-    path: Annotated[str, Field("Folder, such as team; by default the top.")] = ""
+    path: Annotated[str, Field("Folder, such as team; by default the top.", _FOLDER)] = ""
 
 
 async def listed_in(req: Request, prefix: str, p: Folder) -> dict[str, Any]:
     """List the names in a folder. Raises NotFound if it is empty."""
-    folder = p.path.strip("/").lower()
-    return await listed(req, f"{prefix}{folder}/" if folder else prefix, p)
+    return await listed(req, f"{prefix}{p.path}/" if p.path else prefix, p)

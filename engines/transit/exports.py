@@ -10,6 +10,7 @@ from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import Request
 from ...framework.params import Field, Params
 from ...framework.routes import read
+from ...framework.wire import INT, NUMBER_OR_WORD
 from . import material, text, wrapping
 from .key import Key, Version
 from .keytypes import EXTERNAL
@@ -17,18 +18,19 @@ from .store import KeyName, Keys
 
 _PUBLIC = ("public-key", "certificate-chain")
 _KINDS = ("encryption-key", "signing-key", "hmac-key", "cmac-key", *_PUBLIC)
+_VERSION = Field("Which version: a number, or latest; all that can decrypt when it is left out.", NUMBER_OR_WORD)
 
 
 class ExportedKey(KeyName):
     type: Annotated[str, Field(f"What to export: {', '.join(_KINDS)}.")]
-    version: Annotated[str, Field("Which version: a number, or latest; all that can decrypt when it is left out.")] = ""
+    version: Annotated[str, _VERSION] = ""
     format: Annotated[str, Field("raw, der or pem; what is usual for the kind of key when it is left out.")] = ""
 
 
 class WrappedKey(Params):
     destination: Annotated[str, Field("The RSA key whose public key wraps the exported key.")]
     source: Annotated[str, Field("The key to export.")]
-    version: Annotated[str, Field("Which version: a number, or latest; all that can decrypt when it is left out.")] = ""
+    version: Annotated[str, _VERSION] = ""
     hash: Annotated[str, Field("Hash function of RSA-OAEP: SHA1, SHA224, SHA256, SHA384 or SHA512.")] = "SHA256"
 
 
@@ -89,7 +91,7 @@ def _chosen(key: Key, version: str) -> dict[int, Version]:
     if version == "latest":
         return {key.latest_version: key.latest}
     try:
-        number = int(version)
+        number = INT.parse(version)
     except ValueError:
         raise InvalidRequest("invalid key version") from None
     if number < key.min_decryption_version:

@@ -36,10 +36,6 @@ def path_of(raw: str) -> str | None:
             path = urllib.parse.unquote(path, errors="strict")
         except UnicodeDecodeError:
             raise InvalidRequest("the path is not valid UTF-8") from None
-        if ".." in path and ".." in path.split("/"):
-            raise InvalidRequest("relative paths not supported")
-    if not path.isprintable():
-        raise InvalidRequest("the path contains non-printable characters")
     return path
 
 

@@ -57,7 +57,7 @@ class Lockout:
 
     def check(self, mount: Mount, name: str) -> None:
         """Raises PermissionDenied if ``name`` is locked out."""
-        key = mount.entry.accessor, _short(name)
+        key = mount.entry.accessor, lockout_name(name)
         failures = self._known.get(key) or self._unknown.get(key)
         if failures is not None and self._locks(failures, self._rules(mount)):
             raise PermissionDenied
@@ -65,7 +65,7 @@ class Lockout:
     async def failed(self, tenant: Tenant, mount: Mount, name: str, *, known: bool) -> None:
         """Count a failed login. ``known`` is whether the auth method knows the name. If this locks out the name, the
         lockout is stored."""
-        rules, key, now = self._rules(mount), (mount.entry.accessor, _short(name)), self._clock.time()
+        rules, key, now = self._rules(mount), (mount.entry.accessor, lockout_name(name)), self._clock.time()
         if rules.disable_lockout:
             return
         table, limit = (self._known, _KNOWN) if known else (self._unknown, _UNKNOWN)
@@ -87,17 +87,17 @@ class Lockout:
         """Store a lockout of a server that this one replaces. ``last``: the time of the last failure. It applies when
         the namespace is opened the next time."""
         count = max(1, self._rules(mount).lockout_threshold)
-        key, record = _record(tenant.namespace, mount.entry.accessor, _short(name), count, last, known=True)
+        key, record = _record(tenant.namespace, mount.entry.accessor, lockout_name(name), count, last, known=True)
         await _store(tenant.store, {key: record})
 
     async def succeeded(self, tenant: Tenant, mount: Mount, name: str) -> None:
-        failures = self._known.pop((mount.entry.accessor, _short(name)), None)
+        failures = self._known.pop((mount.entry.accessor, lockout_name(name)), None)
         if failures is not None:
             await _store(tenant.store, {failures.key: None})
 
     def created(self, view: View, mount: Mount, name: str) -> None:
         """Forget the failures of a name that had no user until the transaction of ``view``."""
-        key = mount.entry.accessor, _short(name)
+        key = mount.entry.accessor, lockout_name(name)
         if (failures := self._unknown.get(key)) is not None:
             if failures.key:
                 view.delete(failures.key)
@@ -153,12 +153,12 @@ class Lockout:
 
     def namespaces_of(self, accessor: str, name: str) -> set[str]:
         """The paths of the namespaces in which failures of a name are counted."""
-        key = accessor, _short(name)
+        key = accessor, lockout_name(name)
         return {table[key].tenant.namespace.path for table in (self._known, self._unknown) if key in table}
 
     async def unlock(self, tenant: Tenant, accessor: str, name: str) -> None:
         """Reset the failures of a name, for a mount in this namespace or below it."""
-        key = accessor, _short(name)
+        key = accessor, lockout_name(name)
         ended: dict[str, bytes | None] = {}
         for table in (self._known, self._unknown):  # a user may have been created after the failed logins
             failures = table.get(key)
@@ -195,7 +195,7 @@ class Lockout:
         )
 
 
-def _short(name: str) -> str:
+def lockout_name(name: str) -> str:
     """The name under which failures are counted. It is hashed if it is too long or not printable.
 
     All spellings that a directory treats as equal share one count: it may ignore case, accents and repeated spaces.

@@ -13,11 +13,10 @@ from typing import Annotated, Any, TypeAlias
 import orjson
 
 from ...framework import Engine, Field, Request, Response, View
-from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
+from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.metrics import Counter, Timing
 from ...framework.records import dataclass
-from ...framework.routes import Route
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, later_field, to_stored, tuples
 from ...framework.wire import BOOL, COMMA_STRINGS, MAP, STRING, Wire, parse_duration
@@ -274,17 +273,6 @@ class Router:
             end = path.find("/", end + 1, self._longest)
         mount = mounts.get(path + "/")  # "secret" means "secret/"
         return None if mount is None else (mount, "")
-
-    def route(self, op: str, path: str) -> Route | None:
-        """The route for a request, if there is one. It says whether sudo or a token is required."""
-        if (found := self.match(path)) is None:
-            return None
-        engine, rest = found[0].engine, found[1]
-        try:
-            route, _ = engine.match("update" if op == "create" else op, rest)
-        except (UnsupportedPath, UnsupportedOperation):
-            return None
-        return replace(route, auth=engine.needs_token(route))
 
 
 class InProgress:

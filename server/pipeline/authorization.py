@@ -53,7 +53,9 @@ async def load_policies(req: CoreRequest) -> None:
 def authorize(req: CoreRequest, route: Route) -> Decision:
     """Decide whether the policies permit a request. Raises PermissionDenied, and NeedsApproval if others must agree."""
     incoming = req.incoming
-    decision = req.permissions.decide(req.op, req.acl_path, route, data=incoming.data, wrap_ttl=incoming.wrap_ttl)
+    decision = req.permissions.decide(
+        req.op, req.acl_path, route, names=req.path_names, data=incoming.data, wrap_ttl=incoming.wrap_ttl
+    )
     if not decision.allowed:
         _refuse(req, decision)
     if decision.control is not None and (factors := decision.control.lacks(incoming.approved, sudo=route.sudo)):
@@ -69,9 +71,9 @@ def authorize(req: CoreRequest, route: Route) -> Decision:
 def authorize_without_body(req: CoreRequest, route: Route) -> None:
     """Raise PermissionDenied if no body is permitted. Otherwise, ``authorize`` decides when the body is known."""
     acl, path = req.permissions, req.acl_path
-    decision = acl.decide_without_body(req.op, path, route)
+    decision = acl.decide_without_body(req.op, path, route, req.path_names)
     if route.exists and not decision.allowed:  # it may also create something
-        decision = acl.decide_without_body("create", path, route)
+        decision = acl.decide_without_body("create", path, route, req.path_names)
     if not decision.allowed:
         _refuse(req, decision)
 

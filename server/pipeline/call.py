@@ -10,6 +10,7 @@ from ...framework.records import dataclass
 from ...framework.routes import Route
 from ...storage.prefix import PrefixView
 from ..mounts.mounts import Mount
+from ..mounts.path_names import PathName
 from ..namespaces.tenant import Tenant
 from ..requests.request import AfterCommit, CoreRequest, Incoming
 from ..tokens.tokens import TokenEntry
@@ -30,6 +31,7 @@ class Call:
     route: Route
     captures: Mapping[str, str]
     needs_token: bool
+    names: tuple[PathName, ...] = ()
     token: TokenEntry | None = None  # if it has limited uses, after one was counted
     # what its engine has created in another system; it is revoked if the request is not stored
     made: Lease | None = None
@@ -40,6 +42,11 @@ class Call:
         """Whether the request may change something outside its transaction: another system or the running server."""
         return self.route.external or (self.route.op in _CHANGES and self.mount.point == "sys/")
 
+    @property
+    def supports_wrapping(self) -> bool:
+        """Whether the response can be wrapped. A sealed server cannot wrap, so its public routes never do."""
+        return self.needs_token or not self.route.sealed
+
     def request(self, view: View, hooks: list[AfterCommit] | None = None) -> CoreRequest:
         """The request as its engine sees it."""
         incoming, mount = self.incoming, self.mount
@@ -47,7 +54,7 @@ class Call:
         req = CoreRequest(incoming.op, self.path, storage, incoming.data, incoming.id, mount.point)
         req.incoming, req.tenant, req.mount, req.root = incoming, self.tenant, mount, view
         req.remote_address, req.peer_certificates = incoming.remote_address, incoming.peer_certificates
-        req.body, req.large = incoming.body, incoming.large
+        req.body, req.large, req.path_names = incoming.body, incoming.large, self.names
         if hooks is not None:
             req.after_commit = hooks
             req.intents = self.intents

@@ -10,26 +10,21 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
-from ..mounts.mounts import Mount
+from ..mounts.canonical import ResolvedPath, path_problem
 from ..requests.request import Incoming
 
 
-def complete_path(incoming: Incoming, mount: Mount, path: str) -> tuple[Incoming, tuple[Mount, str]]:
-    """Return the request with its full path, and that path relative to the mount. Raises InvalidRequest if the value
-    of the field is not valid in the path."""
-    engine = mount.engine
-    if engine.path_fields.isdisjoint(incoming.data):
-        return incoming, (mount, path)
-    try:
-        route, captures = engine.match(incoming.op, path)
-    except (UnsupportedPath, UnsupportedOperation):
-        return incoming, (mount, path)  # the pipeline reports this, after it has checked the token
-    spec = route.path_field
-    if spec is None or spec.name in captures or spec.key not in incoming.data:
-        return incoming, (mount, path)
+def complete_path(incoming: Incoming, resolved: ResolvedPath) -> Incoming:
+    """Return the request with its full path. Raises InvalidRequest if the value of the field is not valid in the
+    path."""
+    route, captures = resolved.route, resolved.captures
+    spec = None if route is None else route.path_field
+    if resolved.mount is None or spec is None or spec.name in captures or spec.key not in incoming.data:
+        return incoming
     value = spec.parse(spec.key, incoming.data[spec.key]).strip("/")
     if not value:
-        return incoming, (mount, path)
+        return incoming
+    engine, path = resolved.mount.engine, resolved.relative
     full_path = f"{path}/{value}"
     # The value must not select another route, as method_id=generate would, or contain relative segments.
     try:
@@ -39,12 +34,9 @@ def complete_path(incoming: Incoming, mount: Mount, path: str) -> tuple[Incoming
     if (
         full_route is not route
         or full_captures != {**captures, spec.name: value}
-        or not value.isprintable()
-        or not {"", ".", ".."}.isdisjoint(value.split("/"))
+        or path_problem("update", value)
+        or "//" in value
     ):
         raise InvalidRequest(f"invalid {spec.key}: it must be valid as the end of the request path")
     data = {key: each for key, each in incoming.data.items() if key != spec.key}
-    incoming = replace(incoming, path=f"{incoming.path}/{value}", data=data)
-    if incoming.outcome.audit is not None:
-        incoming.outcome.audit.incoming = incoming
-    return incoming, (mount, full_path)
+    return replace(incoming, path=f"{resolved.path}/{value}", data=data)

@@ -1,8 +1,8 @@
 """The steps of a request to an unsealed server, in the order in which they run.
 
 1. audit: the response is recorded before it is sent (``handle``)
-2. namespace and rate limits (``_in_namespace``)
-3. route (``_on_route``)
+2. namespace (``_in_namespace``)
+3. route, canonical path and rate limits (``_on_route``)
 4. transaction, if the request writes (``transactions.commit``). The next steps run in it, again after a conflict
 5. token, policies, parameters, audit of the request, engine, token or lease, and wrapping (``_execute``)
 6. commit
@@ -22,6 +22,7 @@ from typing import Any, Final, NoReturn
 
 from ...framework import Auth, Lease, Params, Response, View
 from ...framework.errors import (
+    CaveauError,
     InvalidCredentials,
     InvalidRequest,
     LoginRefused,
@@ -39,6 +40,7 @@ from ...framework.limits import lesser
 from ...framework.metrics import Timing
 from ..clients.counter import ClientCounter
 from ..logins.logins import attempt, log_in
+from ..mounts.canonical import ResolvedPath, path_problem, resolve
 from ..mounts.mounts import Mount
 from ..namespaces.namespaces import Namespaces
 from ..namespaces.tenant import Tenant
@@ -48,7 +50,7 @@ from ..requests.control_group import NeedsApproval
 from ..requests.limiting import admit, admit_lease
 from ..requests.request import AfterCommit, CoreRequest, Incoming
 from ..requests.uncancelled import run_to_end
-from ..requests.wrapping import ABOUT_ONE, can_wrap, check, refusal, wrap
+from ..requests.wrapping import ABOUT_ONE, check, has_content, refusal, wrap
 from ..tokens.tokens import TokenEntry
 from .authorization import (
     DENIED,
@@ -66,7 +68,6 @@ from .refusals import for_holders_of_shares
 from .transactions import commit
 
 _log = logging.getLogger("caveau.server.pipeline")
-_OF_FOLDERS: Final = ("list", "scan")
 _CREATE_OR_UPDATE: Final = ("create", "update")
 _NO_NAMESPACES: Final = (
     "This server has no namespaces, so the one that the request names was ignored. If it comes from VAULT_NAMESPACE, "
@@ -93,6 +94,7 @@ class Pipeline:
 
     def handle(self, incoming: Incoming) -> Awaitable[Response]:
         """Answer a request, and record it if there are audit devices. Raises CaveauError."""
+        _validate(incoming)
         audit = self._core.audit
         if audit.devices and not self._core.is_public_status(incoming):
             return audit.record(self._in_namespace, self._namespaces.root, incoming)
@@ -109,27 +111,29 @@ class Pipeline:
     async def check_sender(self, incoming: Incoming) -> str:
         """Raise CaveauError if a request fails whatever its body contains, which has not been read yet. Returns who
         sends it: the entity of its token, or the token if it has none. Empty if the path needs no token."""
+        _validate(incoming)
         tenant, incoming = await self._namespaces.select(incoming)
-        incoming, found = _matched(tenant, incoming)
+        incoming, resolved = await _canonical(tenant, incoming)
         if self._core.quotas.limits_rates:
-            await admit(self._core.quotas, tenant, incoming, has_body=False)
-        if found is None:
+            await admit(self._core.quotas, tenant, incoming, resolved, has_body=False)
+        if resolved.problem is not None:
             raise UnsupportedPath
-        mount, path = found
-        route, captures = mount.engine.match(incoming.op, path)
-        if not mount.engine.needs_token(route):
+        call = _call(tenant, incoming, resolved)
+        if not call.needs_token:
             return ""
         if not incoming.token or (token := await authenticate(tenant, tenant.store, incoming)) is None:
             raise refusal(incoming)
         if self._namespaces.active or not token.num_uses:  # only the active node can count the use of a refusal
-            await _check_path(Call(incoming, tenant, mount, path, route, captures, needs_token=True, token=token))
+            call.token = token
+            await _check_path(call)
         return token.entity_id or tenant.tokens.hash(incoming.token)
 
     async def limit(self, incoming: Incoming) -> None:
         """Count a request that is answered without the steps above. Raises RateLimited."""
         if self._core.quotas.limits_rates:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
-                await admit(self._core.quotas, *await self._namespaces.select(incoming))
+                tenant, incoming = await self._namespaces.select(incoming)
+                await admit(self._core.quotas, tenant, *await _canonical(tenant, incoming))
 
     def _in_namespace(self, incoming: Incoming) -> Awaitable[Response]:
         """Find the namespace. Most servers have only the root."""
@@ -141,8 +145,6 @@ class Pipeline:
         namespaces = self._namespaces
         ignores = bool(incoming.namespace) and namespaces.unused
         tenant, incoming = await namespaces.select(incoming)
-        if incoming.outcome.audit is not None:
-            incoming.outcome.audit.incoming = incoming
         namespaces.in_progress.begin(tenant.namespace.id)
         try:
             response = await self._on_route(tenant, incoming)
@@ -154,33 +156,21 @@ class Pipeline:
 
     async def _on_route(self, tenant: Tenant, incoming: Incoming) -> Response:
         """Find the mount and its route, and execute the request there."""
-        incoming, found = _matched(tenant, incoming)
-        if found is not None and found[0].engine.path_fields:
-            incoming, found = complete_path(incoming, *found)
+        incoming, resolved = await _canonical(tenant, incoming)
         if self._core.quotas.limits_rates and (incoming.within is None or incoming.within.after_commit is not None):
             # A search would otherwise use up the limit of its caller: it requests all that it shows.
-            await admit(self._core.quotas, tenant, incoming)
+            await admit(self._core.quotas, tenant, incoming, resolved)
         if incoming.op == "help":
             return await self._help(tenant, incoming)
         if incoming.op in WRITES and incoming.path.endswith("/"):  # the path is a folder, or its name is missing
             raise InvalidRequest("cannot write to a path ending in '/'")
-        if found is None:
-            problem = UnsupportedPath(f'no handler for route "{incoming.path}". route entry not found.')
-            raise await error_without_route(tenant, await self._spend(tenant, incoming), incoming, problem)
-        mount, path = found
-        try:
-            route, captures = mount.engine.match(incoming.op, path)
-        except (UnsupportedPath, UnsupportedOperation) as error:
-            if is_public(mount, path):
-                raise
-            error.args = MultipleErrors(str(error)).args
-            token = await self._spend(tenant, incoming)
-            raise await error_without_route(tenant, token, incoming, error) from None
+        if resolved.problem is not None:
+            raise await self._routing_error(tenant, incoming, resolved)
         if incoming.path in ABOUT_ONE:
             waiting = await check(tenant, incoming)
             if waiting is not None:
                 await control_group.check(tenant, tenant.store, waiting)
-        call = Call(incoming, tenant, mount, path, route, captures, mount.engine.needs_token(route))
+        call = _call(tenant, incoming, resolved)
         if incoming.refused:
             return await self._refuse(call)
         try:
@@ -194,6 +184,19 @@ class Pipeline:
                         return await _hold(call, held)
         except NeedsApproval as held:
             return await _hold(call, held)
+
+    async def _routing_error(self, tenant: Tenant, incoming: Incoming, resolved: ResolvedPath) -> CaveauError:
+        """Return the error for a request without a route."""
+        problem, resolved.problem = resolved.problem, None  # otherwise its traceback would be a reference cycle
+        assert problem is not None
+        if resolved.mount is not None:
+            if is_public(resolved.mount, resolved.relative):
+                return problem
+            if isinstance(problem, UnsupportedPath | UnsupportedOperation):
+                problem.args = MultipleErrors(str(problem)).args
+            elif resolved.mount.point == "sys/" or isinstance(problem, Unavailable):  # reveals no other mount
+                return problem
+        return await error_without_route(tenant, await self._spend(tenant, incoming), incoming, problem)
 
     def _start(self, call: Call) -> Awaitable[Response]:
         """Execute a request, in a transaction if it writes, and to its end if it has effects outside the store."""
@@ -255,11 +258,11 @@ class Pipeline:
             filter_keys(req, decision.filter_path, response)
         if warnings and (answer is not None or req.op != "delete"):
             response.warnings = [*warnings, *response.warnings]
-        if (incoming.wrap_ttl or response.wrap_ttl) and can_wrap(response):
+        if (incoming.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
             if not self._namespaces.active:
                 raise NeedsLeader
             ttl = lesser(incoming.wrap_ttl or 0, response.wrap_ttl)
-            return await wrap(call.tenant, view, response, incoming.path, ttl, incoming.id)
+            return await wrap(call.tenant, view, response, incoming.requested_path, ttl, incoming.id)
         return response
 
     async def _spend(self, tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
@@ -353,15 +356,32 @@ class Pipeline:
         return await asyncio.to_thread(help_for, *found)  # the first time, it reads files
 
 
-def _matched(tenant: Tenant, incoming: Incoming) -> tuple[Incoming, tuple[Mount, str] | None]:
-    """The mount of a request, and the path within it; None if there is no mount. If the mount ignores slashes at the
-    end of paths, the request is returned without them."""
-    found = tenant.router.match(incoming.path)
-    if incoming.path.endswith("/") and incoming.op not in _OF_FOLDERS and found is not None:
-        mount, path = found
-        if path and mount.entry.config.trim_request_trailing_slashes:
-            return replace(incoming, path=incoming.path.rstrip("/")), (mount, path.rstrip("/"))
-    return incoming, found
+def _validate(incoming: Incoming) -> None:
+    """Raise InvalidRequest if the path of a request or subrequest is not valid."""
+    problem = path_problem(incoming.op, incoming.path)
+    if problem and not (incoming.within is not None and incoming.within.stored_name):
+        raise InvalidRequest(problem)
+
+
+async def _canonical(tenant: Tenant, incoming: Incoming) -> tuple[Incoming, ResolvedPath]:
+    """Find the route of a request. Returns the request with its canonical path, which all later steps use."""
+    resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
+    if resolved.mount is not None and not resolved.mount.engine.path_fields.isdisjoint(incoming.data):
+        incoming = complete_path(incoming, resolved)
+        resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
+    if resolved.path != incoming.path:
+        incoming = replace(incoming, path=resolved.path, original_path=incoming.path)
+    if incoming.outcome.audit is not None:
+        incoming.outcome.audit.incoming = incoming
+    return incoming, resolved
+
+
+def _call(tenant: Tenant, incoming: Incoming, resolved: ResolvedPath) -> Call:
+    mount, route = resolved.mount, resolved.route
+    assert mount is not None
+    assert route is not None
+    needs_token = mount.engine.needs_token(route)
+    return Call(incoming, tenant, mount, resolved.relative, route, resolved.captures, needs_token, resolved.names)
 
 
 async def _check_path(call: Call) -> None:
@@ -379,7 +399,8 @@ async def _create_or_update(req: CoreRequest, call: Call) -> tuple[Params, list[
         params, warnings = engine.load(route, call.captures, req.data)
         req.existing = await getattr(engine, route.exists)(req, params)
     except (InvalidRequest, UnsupportedPath):  # only show the error to callers with permission
-        permitted = (req.permissions.decide(op, req.acl_path, route, data=req.data) for op in _CREATE_OR_UPDATE)
+        decide = partial(req.permissions.decide, path=req.acl_path, route=route, names=call.names, data=req.data)
+        permitted = map(decide, _CREATE_OR_UPDATE)
         if not any(decision.allowed for decision in permitted):
             authorize(req, route)  # which refuses
         raise

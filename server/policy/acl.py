@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from ...framework.globs import matches
 from ...framework.params import Params
 from ...framework.records import dataclass
 from ...framework.routes import Route
+from ..mounts.path_names import PathName
 from .grant import Decision, Grant, grant_for
 from .parse import Policy, Rule
 from .paths import PathRules, specificity, usual_slashes
+from .respelled import RespelledRules
 from .templating import fill_filter_path, render_rule
 
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ class ACL:
                     rules.setdefault(path, []).append((policy.name, rule))
         self._rules = PathRules({path: grant_for(path, tuple(found)) for path, found in rules.items()}, denied)
         self._barred = PathRules({each.path: each for each in self.barred}) if self.barred else None
-        self._folded: PathRules[Grant] | None = None  # created when it is first needed
+        self._respelled = RespelledRules(self._rules)
         self._asked: dict[str, Grant | None] = {}
         self._listed: dict[str, Grant | None] = {}
 
@@ -106,21 +107,24 @@ class ACL:
         """
         if self.is_root:
             return _ROOT
+        return self._judged(self._grant(op, path), op, path, data, wrap_ttl)
+
+    def _grant(self, op: str, path: str, names: Sequence[PathName] = ()) -> Grant | None:
+        """Find the rule for a canonical path. A rule for any spelling of its ``names`` applies."""
+        if names and not any(name.case_sensitive for name in names):
+            return self._respelled.find(op, path, names)
         memo = self._listed if op in ("list", "scan") else self._asked
         try:
-            grant = memo[path]
+            return memo[path]
         except KeyError:
-            grant = self._find(memo, path)
-        if grant is None:
-            return self._explained(_NO_RULE, op, path)
-        return self._judged(grant, op, path, data, wrap_ttl)
+            return self._find(memo, path)
 
     def _judged(
-        self, grant: Grant, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
+        self, grant: Grant | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
     ) -> Decision:
         """The decision of the rule in ``grant``."""
-        decision = grant.decisions.get(op, _UNKNOWN)
-        if not decision.allowed:
+        decision = _NO_RULE if grant is None else grant.decisions.get(op, _UNKNOWN)
+        if grant is None or not decision.allowed:
             return self._explained(decision, op, path)
         if grant.conditional and (why := grant.objection(op, data or {}, wrap_ttl)):
             return replace(decision, allowed=False, reason=why)
@@ -144,77 +148,44 @@ class ACL:
         path: str,
         route: Route | None,
         *,
+        names: Sequence[PathName] = (),
         data: Mapping[str, Any] | None = None,
         wrap_ttl: float | None = None,
     ) -> Decision:
         """Like ``allow``, for a request to ``route`` (None: there is none), which may need sudo, or be open to every
-        token that has no rule for it.
-
-        Engines also find some things under other spellings of their path: with more slashes, or in another letter case.
-        A request that is allowed by its own spelling is therefore refused if a more specific rule for another spelling
-        does not allow it.
-        """
-        decision = self.allow(op, path, data=data, wrap_ttl=wrap_ttl)
+        token that has no rule for it. ``path`` is canonical, and has ``names``: see ``ResolvedPath``."""
+        if self.is_root:
+            return _ROOT
+        grant = self._grant(op, path, names)
+        decision = self._judged(grant, op, path, data, wrap_ttl)
         if route is None:
             return decision
-        if decision.allowed and not decision.root and (route.ignores_case or "//" in path or path[-1:] == "/"):
-            decision = self._by_usual_spelling(decision, op, path, route, data, wrap_ttl)
-        if decision.allowed and decision.conditional and data:
-            decision = self._as_understood(decision, op, data, route.params, wrap_ttl)
+        if decision.allowed and (names or "//" in path or path[-1:] == "/"):
+            for similar in self._similar_rules(op, path, names):
+                if decision.allowed and similar is not None and specificity(similar.path) > specificity(decision.path):
+                    grant, decision = similar, self._judged(similar, op, path, data, wrap_ttl)
+        if grant is not None and decision.allowed and decision.conditional and data:
+            understood = _as_understood(grant.rule, data, route.params)
+            if understood != data and (why := grant.objection(op, understood, wrap_ttl)):
+                decision = replace(decision, allowed=False, reason=why)
         return _for_route(decision, route)
 
-    def _by_usual_spelling(
-        self, decision: Decision, op: str, path: str, route: Route, data: Mapping[str, Any] | None,
-        wrap_ttl: float | None,
-    ) -> Decision:  # fmt: skip
-        """The decision of the rule for the usual spelling of ``path``, if that is more specific."""
-        usual, rules = usual_slashes(path, folder=op in ("list", "scan")), self._rules
-        if route.ignores_case:
-            usual, rules = usual.lower(), self._for_any_case
-        grant = rules.find_either(usual)
-        if grant is None or specificity(grant.path) <= specificity(decision.path):
-            return decision
-        return self._judged(grant, op, usual, data, wrap_ttl)
+    def _similar_rules(self, op: str, path: str, names: Sequence[PathName]) -> Iterator[Grant | None]:
+        """Find the rules for paths that another system may treat as the same, although the server does not.
 
-    def _as_understood(
-        self, decision: Decision, op: str, data: Mapping[str, Any], params: type[Params], wrap_ttl: float | None
-    ) -> Decision:
-        """Apply the rule to the parameters as the engine understands them.
-
-        A client may use an older name of a parameter, about which the rule says nothing. And a text with commas can be
-        a list, of which ``web-*`` must allow all items, and not only the first one.
+        An external plugin may ignore repeated slashes, and an LDAP directory ignores letter case even if the mount does
+        not. Such a rule decides if it is more specific, but only about a request that is allowed by its own rule.
         """
-        if (grant := self._rules.at(decision.path)) is None:
-            return decision
-        understood, allowed = dict(data), grant.rule.allowed
-        named = allowed.keys() | grant.rule.denied.keys()
-        for name, value in data.items():
-            present = params.present_name(name)
-            if present in data or present not in named or name in named:
-                present = name
-            del understood[name]
-            understood[present] = value if value in allowed.get(present, ()) else params.split(name, value)
-        why = grant.objection(op, understood, wrap_ttl) if understood != data else ""
-        return replace(decision, allowed=False, reason=why) if why else decision
+        if (usual := usual_slashes(path, folder=op in ("list", "scan"))) != path:
+            yield self._rules.find_either(usual)
+        if any(name.case_sensitive for name in names):
+            yield self._respelled.find(op, path, names)
 
-    @property
-    def _for_any_case(self) -> PathRules[Grant]:
-        """The rules in lower case. Those that differ only in letter case are merged."""
-        if self._folded is None:
-            rules = self._rules
-            if all(path == path.lower() for path in chain(rules.exact, rules.prefixes, rules.wild)):
-                self._folded = rules  # as usual; a large policy takes long to index again
-                return rules
-            exact, prefixes, wild = map(_folded, (rules.exact, rules.prefixes, rules.wild))
-            literal = {(path, False): grant for path, grant in exact.items()}
-            self._folded = PathRules(wild, literal | {(path, True): grant for path, grant in prefixes.items()})
-        return self._folded
-
-    def decide_without_body(self, op: str, path: str, route: Route) -> Decision:
+    def decide_without_body(self, op: str, path: str, route: Route, names: Sequence[PathName] = ()) -> Decision:
         """Like ``decide``, but before the parameters are known: whether the request is allowed with some of them."""
         if self.is_root:
             return _ROOT
-        grant = self._find(self._asked, path)
+        grant = self._grant(op, path, names)
         decision = _NO_RULE if grant is None else grant.decisions.get(op, _UNKNOWN)
         return _for_route(decision if decision.allowed else self._explained(decision, op, path), route)
 
@@ -247,11 +218,11 @@ class ACL:
             memo[path] = grant
         return grant
 
-    def capabilities(self, path: str) -> list[str]:
+    def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
         """The sorted capabilities on ``path``: ``["root"]`` for a root token, and ``["deny"]`` if there are none."""
         if self.is_root:
             return ["root"]
-        grant = self._rules.find_either(path)
+        grant = self._grant("list" if path[-1:] == "/" else "read", path, names)
         return ["deny"] if grant is None else sorted(grant.rule.capabilities)
 
     def may_subscribe(self, path: str, event_type: str, *, sudo: bool = False) -> bool:
@@ -310,12 +281,20 @@ class ACL:
         }
 
 
-def _folded(rules: Mapping[str, Grant]) -> dict[str, Grant]:
-    found: dict[str, Grant] = {}
-    for path, grant in rules.items():
-        other = found.get(name := path.lower())
-        found[name] = grant if other is None else grant_for(grant.path, other.rules + grant.rules)
-    return found
+def _as_understood(rule: Rule, data: Mapping[str, Any], params: type[Params]) -> dict[str, Any]:
+    """Return the parameters as the engine understands them, so that ``rule`` can be applied to that form too.
+
+    A client may use an older name of a parameter, about which the rule says nothing. And a text with commas can be a
+    list, of which ``web-*`` must allow all items, and not only the first one.
+    """
+    understood, named = dict(data), rule.allowed.keys() | rule.denied.keys()
+    for name, value in data.items():
+        present = params.present_name(name)
+        if present in data or present not in named or name in named:
+            present = name
+        del understood[name]
+        understood[present] = value if value in rule.allowed.get(present, ()) else params.split(name, value)
+    return understood
 
 
 def _for_route(decision: Decision, route: Route) -> Decision:

@@ -101,7 +101,7 @@ class PathRules(Generic[T]):
                 if path != prefix or rules is self.exact:
                     yield rules[path]
         for path, value in self.wild.items():
-            if _may_reach(path, prefix):
+            if may_reach(path, prefix):
                 yield value
 
     def _plant(self, path: str, value: T) -> None:
@@ -172,7 +172,7 @@ def _rank(path: str) -> _Rank:
     return first, not glob, -plus, len(text), text
 
 
-def _may_reach(path: str, prefix: str) -> bool:
+def may_reach(path: str, prefix: str) -> bool:
     """Whether a rule with ``+`` segments can match a path starting with ``prefix``."""
     glob = path.endswith("*")
     rule = (path[:-1] if glob else path).split("/")

@@ -99,7 +99,7 @@ async def hold(tenant: Tenant, view: View, incoming: Incoming, held: NeedsApprov
         )
     waiting = Waiting(
         operation=incoming.op,
-        path=incoming.path,
+        path=incoming.requested_path,
         namespace=incoming.namespace,
         token=incoming.token,
         home=token.namespace,
@@ -110,7 +110,7 @@ async def hold(tenant: Tenant, view: View, incoming: Incoming, held: NeedsApprov
     )
     ttl = max(1, int(held.ttl or DEFAULT_TTL))
     entry, info = await issue(
-        tenant, view, CONTROL_POLICY, incoming.path, ttl, tenant.clock.time(), tenant.namespace.token_id
+        tenant, view, CONTROL_POLICY, incoming.requested_path, ttl, tenant.clock.time(), tenant.namespace.token_id
     )
     view.put(_key(entry), waiting.dump())
     return Response(wrap_info=info)

@@ -13,6 +13,7 @@ from ...framework import Request, Response
 from ...framework.errors import PermissionDenied, Sealed
 from ...framework.messages import NOTHING
 from ...framework.secret_keeper import Handler
+from ..mounts.canonical import path_problem, resolve_by_route
 from ..policy import Decision
 from .request import CoreRequest, Incoming, Within
 
@@ -20,11 +21,16 @@ _FEW_USES: Final = "This consists of several requests, for which a token with a 
 
 
 class FurtherRequests:
-    """If the request writes, its further requests are in its transaction. ``point``: the start of all paths."""
+    """If the request writes, its further requests are in its transaction. ``point``: the start of all paths.
 
-    def __init__(self, req: CoreRequest, point: str = "") -> None:
+    With ``stored_names``, paths are not validated, so that a secret can be found and renamed if an earlier release has
+    stored it under an invalid name. Policies still apply to the literal name. Never use this to create anything.
+    """
+
+    def __init__(self, req: CoreRequest, point: str = "", *, stored_names: bool = False) -> None:
         self._req = req
         self._point = point
+        self._stored_names = stored_names
 
     async def ask(
         self,
@@ -52,7 +58,7 @@ class FurtherRequests:
             peer=outer.peer,
             namespace=outer.namespace,
             large=large,
-            within=Within(req.root, req.after_commit, handler),
+            within=Within(req.root, req.after_commit, handler, self._stored_names),
         )
         pipeline = req.tenant.core.pipeline
         if pipeline is None:
@@ -60,7 +66,7 @@ class FurtherRequests:
         try:
             return await pipeline.handle(incoming)
         except PermissionDenied as error:
-            route = req.tenant.router.route(op, incoming.path)
+            route = resolve_by_route(req.tenant.router, op, incoming.path).route
             needed = "create" if op == "update" and route is not None and route.exists else op
             message = f"permission denied: this needs the capability {needed} for {incoming.path}"
             raise PermissionDenied(message, error.hint) from None
@@ -72,9 +78,11 @@ class FurtherRequests:
     def decision(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, below: str = "") -> Decision | None:
         """What the policies say about a request, which is not made. None if it needs approval, or does not exist."""
         req, path = self._req, self._point + path
-        if (route := req.tenant.router.route(op, path)) is None:
+        resolved = resolve_by_route(req.tenant.router, op, path)
+        if (route := resolved.route) is None or (path_problem(op, path) and not self._stored_names):
             return None
-        decision = req.permissions.decide(op, req.tenant.below(req.caller, below + path), route, data=data)
+        acl_path = req.tenant.below(req.caller, below + resolved.path)
+        decision = req.permissions.decide(op, acl_path, route, names=resolved.names, data=data)
         if decision.control is not None and decision.control.of(sudo=route.sudo):
             return None
         return decision

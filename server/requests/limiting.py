@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from ...framework import Request
 from ...framework.errors import CaveauError, MultipleErrors, RateLimited
 from ...storage.prefix import PrefixView
+from ..mounts.canonical import ResolvedPath
 from ..mounts.mounts import Mount
 from .quotas import Quotas, RateLimit
 from .request import CoreRequest, Incoming
@@ -15,20 +16,22 @@ if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
 
 
-async def admit(quotas: Quotas, tenant: Tenant, incoming: Incoming, *, has_body: bool = True) -> None:
+async def admit(
+    quotas: Quotas, tenant: Tenant, incoming: Incoming, resolved: ResolvedPath, *, has_body: bool = True
+) -> None:
     """Count a request. Raises RateLimited if it exceeds a quota. Without its body, a request is not counted yet, and is
     refused if it will certainly be refused later."""
     namespace = tenant.namespace.path
-    if quotas.exempts(namespace, incoming.path):
+    if quotas.exempts(namespace, incoming.path, resolved.names):
         return
-    mount, path = tenant.router.match(incoming.path) or (None, "")
+    mount, path = resolved.mount, resolved.relative
     point = mount.point if mount is not None else ""
     role = ""
     if mount is not None and quotas.rates.for_roles(namespace, point):
         if not has_body:
             return  # it names the role
         role = await login_role(tenant, mount, path, incoming)
-    quota = quotas.rates.find(namespace, point, path, role)
+    quota = quotas.rates.find(namespace, point, path, role, resolved.names)
     if quota is None:
         return
     meter = quotas.meter(quota)  # fetched now, because the quota may be deleted while the client is determined
@@ -54,11 +57,12 @@ async def admit_lease(req: CoreRequest, *, login: bool = False) -> str:
     namespace, point, role = tenant.namespace.path, req.mount.point, ""
     if login and quotas.leases.for_roles(namespace, point):
         role = await login_role(tenant, req.mount, req.path, req.incoming)
-    quota = quotas.leases.find(namespace, point, req.path, role)
+    quota = quotas.leases.find(namespace, point, req.path, role, req.path_names)
     if quota is None:
         return role
     if quota.is_watched:
-        count = await tenant.leases.index.watch(quota, quota.mount, quota.suffix, quota.role)
+        suffix = quota.canonical_suffix(req.path, req.path_names)
+        count = await tenant.leases.index.watch(quota, quota.mount, suffix, quota.role)
     else:
         count = tenant.namespaces.leases_of(quota)
     if count < quota.max_leases:

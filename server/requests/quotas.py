@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Annotated, ClassVar, Final, Generic, TypeVar
@@ -21,6 +21,7 @@ from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord, later_field
 from ...framework.wire import NUMBER, SECONDS
 from ...storage.transaction import on_commit
+from ..mounts.path_names import PathName, respell
 
 FOLDER: Final = "core/quotas/"
 CONFIG_KEY: Final = "core/quotas-config"
@@ -59,6 +60,12 @@ class Quota(Settings):
     @property
     def key(self) -> str:
         return f"{FOLDER}{self.kind}/{self.name}"
+
+    def canonical_suffix(self, path: str, names: Sequence[PathName]) -> str:
+        """Return ``suffix`` spelled like the canonical ``path`` of a request, which has ``names``."""
+        glob = "*" if self.suffix.endswith("*") else ""
+        names = [name for name in names if not name.case_sensitive]
+        return respell(self.suffix.removesuffix("*"), path, names, is_prefix=bool(glob)) + glob
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,12 +123,15 @@ class Exemptions:
                 (limited if path.startswith("!") else exempt).append(prefix.removesuffix("*"))
         self._groups = tuple(exempt), tuple(limited)
 
-    def covered(self, namespace: str, path: str) -> tuple[int, int]:
+    def covered(self, namespace: str, path: str, names: Sequence[PathName]) -> tuple[int, int]:
         """How much of ``namespace + path`` is covered if the longest prefix of ``path`` is exempt, and if the longest
         exception applies. -1: there is none."""
+        groups: Iterable[tuple[str, ...]] = self._groups
+        if names:
+            groups = [tuple(respell(prefix, path, names, is_prefix=True) for prefix in group) for group in groups]
         exempt, limited = (
             len(namespace) + max(map(len, filter(path.startswith, group))) if path.startswith(group) else -1
-            for group in self._groups
+            for group in groups
         )
         return exempt, limited
 
@@ -132,7 +142,8 @@ class Rules(Generic[Q]):
     def __init__(self) -> None:
         self._by_name: dict[str, Q] = {}
         self._by_scope: dict[tuple[str, str, str, str], Q] = {}
-        self._globs: list[Q] = []
+        self._globs: list[Q] = []  # the longest first
+        self._with_suffix: list[Q] = []  # exact paths, then the globs
         self._with_roles: frozenset[tuple[str, str]] = frozenset()
 
     def __len__(self) -> int:
@@ -155,13 +166,15 @@ class Rules(Generic[Q]):
         self._by_scope = {each.scope: each for each in self._by_name.values()}
         globs = [each for each in self._by_name.values() if each.suffix.endswith("*")]
         self._globs = sorted(globs, key=lambda each: -len(each.suffix))
+        exact = [quota for quota in self._by_name.values() if quota.suffix and not quota.suffix.endswith("*")]
+        self._with_suffix = exact + self._globs
         self._with_roles = frozenset((each.namespace, each.mount) for each in self._by_name.values() if each.role)
 
     def for_roles(self, namespace: str, mount: str) -> bool:
         """Whether there is a quota for a role of this auth method."""
         return (namespace, mount) in self._with_roles
 
-    def find(self, namespace: str, mount: str, path: str, role: str = "") -> Q | None:
+    def find(self, namespace: str, mount: str, path: str, role: str = "", names: Sequence[PathName] = ()) -> Q | None:
         """The quota for a request to ``path`` below ``mount`` (both are empty if there is no mount)."""
         known = self._by_scope
         if role and (found := known.get((namespace, mount, "", role))) is not None:
@@ -170,9 +183,11 @@ class Rules(Generic[Q]):
             path = path.rstrip("/")
             if path and (found := known.get((namespace, mount, path, ""))) is not None:
                 return found
-            for each in self._globs:
-                if (each.namespace, each.mount) == (namespace, mount) and path.startswith(each.suffix[:-1]):
-                    return each
+            for quota in self._with_suffix if names else self._globs:
+                if (quota.namespace, quota.mount) == (namespace, mount):
+                    suffix = quota.canonical_suffix(path, names)
+                    if path.startswith(suffix[:-1]) if suffix.endswith("*") else path == suffix:
+                        return quota
             if (found := known.get((namespace, mount, "", ""))) is not None:
                 return found
         if (found := known.get((namespace, "", "", ""))) is not None:
@@ -292,11 +307,11 @@ class Quotas:
         self._in_each_namespace = Exemptions(config.exempt_paths)
         self._absolute = Exemptions((*config.exempt_paths, *config.absolute_exempt_paths))
 
-    def exempts(self, namespace: str, path: str) -> bool:
+    def exempts(self, namespace: str, path: str, names: Sequence[PathName] = ()) -> bool:
         """Whether a path in a namespace is exempt from rate limits. The longest matching prefix decides."""
-        exempt, limited = self._absolute.covered("", namespace + path)
+        exempt, limited = self._absolute.covered("", namespace + path, names)
         if namespace:
-            exempt_here, limited_here = self._in_each_namespace.covered(namespace, path)
+            exempt_here, limited_here = self._in_each_namespace.covered(namespace, path, names)
             exempt, limited = max(exempt, exempt_here), max(limited, limited_here)
         return exempt > limited
 

@@ -13,6 +13,7 @@ from ...framework.records import dataclass
 from ...framework.secret_keeper import Caller, Handler
 from ...storage.transaction import on_commit
 from ..mounts.mounts import Mount
+from ..mounts.path_names import PathName
 from ..tokens.tokens import TokenEntry
 
 if TYPE_CHECKING:
@@ -41,11 +42,12 @@ class AuditRecord(Protocol):
 class Within(NamedTuple):
     """Where a request runs that another one has made. ``view`` has the whole store, and is the transaction
     of the other request, if that writes. ``after_commit`` is also that of the other one. ``handler`` is called instead
-    of the route's."""
+    of the route's. ``stored_name``: the path names a stored secret, which is accessible even if its name is invalid."""
 
     view: View
     after_commit: list[AfterCommit] | None
     handler: Handler | None
+    stored_name: bool = False
 
 
 @dataclass(slots=True)
@@ -91,6 +93,12 @@ class Incoming:
     also_store: Callable[[View, Response], None] | None = None  # called in the transaction of a request that writes
     within: Within | None = None  # if another request has made this one
     outcome: Outcome = field(default_factory=Outcome)
+    original_path: str = ""  # as the client spelled it, if that is not canonical
+
+    @property
+    def requested_path(self) -> str:
+        """The path as the client spelled it. Clients compare it with the ``creation_path`` of a wrapping token."""
+        return self.original_path or self.path
 
 
 class UnderWay(NamedTuple):
@@ -115,6 +123,7 @@ class CoreRequest(Request):
     token: TokenEntry | None = None
     acl: ACL | None = None
     acl_path: str = ""
+    path_names: tuple[PathName, ...] = ()  # where the path has names with several spellings
     decision: Decision | None = None  # of the policies; None if the path needs no token
     after_commit: list[AfterCommit] = None  # type: ignore[assignment]  # of requests that write
     intents: list[str] | None = None  # ids of the handler's intents, if it has external effects

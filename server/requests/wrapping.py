@@ -7,6 +7,9 @@ knows that someone else has fetched the response.
 
 from __future__ import annotations
 
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import orjson
@@ -16,7 +19,7 @@ from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, Per
 from ...framework.messages import WrapInfo
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
-from ...framework.stored_record import from_stored, stored_fields
+from ...framework.stored_record import from_stored, later_field, stored_fields
 from ..mounts.layout import cubbyhole
 from ..tokens.tokens import TokenEntry
 from .envelope import envelope, is_empty
@@ -41,33 +44,65 @@ _INVALID_TOKEN = MultipleErrors("permission denied", "invalid token").args[0]
 
 @dataclass(frozen=True, slots=True)
 class Wrapped:
-    """A stored response as JSON text, with its metadata. Times are in seconds."""
+    """A stored response as JSON text, with its metadata. Times are in seconds.
+
+    ``raw`` says that the data describes a response without an envelope. The data itself cannot say so: clients choose
+    the data of ``sys/wrapping/wrap``, and could make the server return a page with headers of their choice.
+    """
 
     response: str
     creation_path: str
     creation_time: float
     creation_ttl: int
     wrapped_accessor: str = ""
+    raw: bool = later_field(False, ignorable=True)
 
 
-def can_wrap(response: Response) -> bool:
-    """Whether the response has content to wrap. Responses without an envelope are never wrapped."""
-    whole = response.body is None and response.stream is None
-    return (
-        whole
-        and not response.bare
-        and response.wrap_info is None
-        and response.status in (0, 200)
-        and not is_empty(response)
-    )
+def has_content(response: Response) -> bool:
+    """Return whether a response has content that a client must not get directly if it has asked for wrapping.
+
+    Errors are never wrapped. Neither are responses that consist of a status, headers and warnings.
+    """
+    if response.wrap_info is not None or response.status >= 400:
+        return False
+    if response.stream is not None or response.body is not None:
+        return response.body != b""
+    if response.bare or response.status not in (0, 200):
+        return response.data is not None or bool(response.auth)
+    return not is_empty(response)
 
 
 async def wrap(tenant: Tenant, view: View, response: Response, path: str, ttl: float, request_id: str) -> Response:
-    """Store ``response``, and return the one with its wrapping token."""
+    """Store ``response``, and return the one with its wrapping token. Raises InvalidRequest for a stream."""
+    if response.stream is not None:
+        raise InvalidRequest("this response is a stream and cannot be wrapped: send the request without a wrapping TTL")
     accessor = response.auth["accessor"] if response.auth else response.accessor
-    text = jsontext.dumps(envelope(response, request_id)).decode()
-    kept = Wrapped(text, path, tenant.clock.time(), max(1, int(ttl)), accessor)
+    is_raw = response.body is not None or response.bare
+    text = jsontext.dumps(envelope(_as_data(response) if is_raw else response, request_id)).decode()
+    kept = Wrapped(text, path, tenant.clock.time(), max(1, int(ttl)), accessor, is_raw)
     return await _keep(tenant, view, kept, tenant.namespace.token_id)
+
+
+def _as_data(raw: Response) -> Response:
+    """Describe a response without an envelope in the data of another, with the field names that Vault uses."""
+    body = jsontext.dumps_line(raw.data) if raw.body is None else raw.body
+    data = {
+        "http_raw_body": b64encode(body).decode(),
+        "http_content_type": raw.content_type,
+        "http_status_code": raw.status or 200,
+        "http_headers": dict(raw.headers),
+    }
+    return replace(raw, data=data)
+
+
+def _from_data(data: Mapping[str, Any]) -> Response:
+    """Restore the response that ``_as_data`` has described."""
+    return Response(
+        body=b64decode(data["http_raw_body"]),
+        content_type=data["http_content_type"],
+        status=data["http_status_code"],
+        headers=data["http_headers"],
+    )
 
 
 async def _keep(tenant: Tenant, view: View, kept: Wrapped, namespace: str) -> Response:
@@ -151,7 +186,7 @@ async def rewrap(tenant: Tenant, view: View, token: str) -> Response:
     """Move the response of ``token`` to a new wrapping token. The same lifetime starts again."""
     entry, kept = await look_up(tenant, view, token)
     await tenant.tokens.trees.revoke(view, entry.key)
-    fresh = Wrapped(kept.response, kept.creation_path, tenant.clock.time(), kept.creation_ttl, kept.wrapped_accessor)
+    fresh = replace(kept, creation_time=tenant.clock.time())
     return await _keep(tenant, view, fresh, entry.namespace)
 
 
@@ -160,7 +195,9 @@ async def unwrapped(req: CoreRequest, kept: Wrapped) -> Response:
     ttl = req.incoming.wrap_ttl
     if ttl:
         path, now = req.incoming.path, req.tenant.clock.time()
-        again = Wrapped(kept.response, path, now, max(1, int(ttl)), kept.wrapped_accessor)
+        again = replace(kept, creation_path=path, creation_time=now, creation_ttl=max(1, int(ttl)))
         return await _keep(req.tenant, req.root, again, req.tenant.namespace.token_id)
     answer: dict[str, Any] = jsontext.loads(kept.response.encode())
+    if kept.raw:
+        return _from_data(answer["data"])
     return Response(data=answer | {"request_id": req.id}, bare=True)

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
-from ...framework.wire import ANY_CASE, PAIRS
+from ...framework.wire import ANY_CASE, PAIRS, PATH_NAME, name_wire
 from ..audit.devices import Entry
 from ..audit.record import Record
 from ..mounts.mounts import clean_path
@@ -16,10 +16,11 @@ from .base import SystemRoutes
 
 _SECRET_HEADERS = frozenset({"authorization", "cookie", "proxy-authorization", "x-vault-token"})
 """These headers are always hashed."""
+_HEADER_NAME = name_wire(str.lower, ignores_case=True)
 
 
 class DevicePath(Params):
-    path: Annotated[str, Field("Path of the device.")]
+    path: Annotated[str, Field("Path of the device.", PATH_NAME)]
 
 
 class EnableDevice(DevicePath):
@@ -34,7 +35,11 @@ class HashInput(DevicePath):
 
 
 class HeaderName(Params):
-    header: Annotated[str, Field("Name of the request header.", ANY_CASE)]
+    header: Annotated[str, Field("Name of the request header.", _HEADER_NAME)]
+
+
+class HeaderAsWritten(Params):
+    header: Annotated[str, Field("Name of the request header.", ANY_CASE)]  # clients look for it in the response
 
 
 class HeaderParams(HeaderName):
@@ -94,7 +99,7 @@ class AuditRoutes(SystemRoutes):
         return Response(data={"headers": shown}, flat=True)
 
     @read("config/auditing/request-headers/{header:some}", sudo=True, node="any")
-    async def audited_header(self, req: CoreRequest, p: HeaderName) -> Response:
+    async def audited_header(self, req: CoreRequest, p: HeaderAsWritten) -> Response:
         """Show whether a request header is recorded in audit entries, and how."""
         hashed = self.core.audit.headers.get(p.header.lower())
         if hashed is None:
@@ -107,12 +112,11 @@ class AuditRoutes(SystemRoutes):
         headers = await self.core.audit.stored_headers(req.root)
         if len(headers) >= 100 or len(p.header) > 256:
             raise InvalidRequest("at most 100 headers can be recorded, with names of at most 256 characters")
-        name = p.header.lower()
-        self.core.audit.set_headers(req.root, {**headers, name: p.hmac or name in _SECRET_HEADERS})
+        self.core.audit.set_headers(req.root, {**headers, p.header: p.hmac or p.header in _SECRET_HEADERS})
 
     @delete("config/auditing/request-headers/{header:some}", sudo=True)
     async def forget_header(self, req: CoreRequest, p: HeaderName) -> None:
         """Stop recording a request header in audit entries."""
         headers = await self.core.audit.stored_headers(req.root)
-        left = {name: hashed for name, hashed in headers.items() if name != p.header.lower()}
+        left = {name: hashed for name, hashed in headers.items() if name != p.header}
         self.core.audit.set_headers(req.root, left)

@@ -6,10 +6,13 @@ from typing import Annotated
 
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
+from ...framework.slices import Slices
 from ..logins.token_auth import by_accessor
+from ..mounts.canonical import resolve_any
 from ..requests.request import CoreRequest
 from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
+from .explain import located
 
 
 class PathsParams(Params):
@@ -54,11 +57,15 @@ class CapabilityRoutes(SystemRoutes):
             acl = await req.tenant.acl(token)
         except PermissionDenied:  # its entity is disabled or deleted
             raise MultipleErrors("invalid token") from None
-        here, home = req.tenant.namespace.path, req.tenant.namespaces.of_token(token).path
-        found = {
-            path: acl.capabilities(full.removeprefix(home)) if (full := here + path).startswith(home) else ["deny"]
-            for path in p.paths
-        }
+        home = req.tenant.namespaces.of_token(token).path
+        found, slices = dict[str, list[str]](), Slices()
+        for path in p.paths:
+            await slices.next()
+            tenant, within = await located(req, path)
+            resolved = await resolve_any(tenant.router, req.root, within)
+            full = tenant.namespace.path + resolved.path
+            is_reachable = full.startswith(home)
+            found[path] = acl.capabilities(full.removeprefix(home), resolved.names) if is_reachable else ["deny"]
         if len(p.paths) == 1:
             found["capabilities"] = found[p.paths[0]]
         return Response(data=found, flat=True)

@@ -7,6 +7,7 @@ from typing import Annotated
 from ...framework import Field, Params, Response, read
 from ...framework.errors import InvalidRequest
 from ...framework.messages import JSON_LINES
+from ...framework.wire import TRIMMED
 from ..events.subscription import Subscription
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
@@ -21,7 +22,7 @@ class Options(Params):
 
 
 class Subscribe(Options):
-    event_type: Annotated[str, Field("Type of the events, such as kv-v2/data-write. * stands for any text.")]
+    event_type: Annotated[str, Field("Type of the events, such as kv-v2/data-write. * stands for any text.", TRIMMED)]
 
 
 class SubscribeToAnomalies(Options):
@@ -36,9 +37,9 @@ class EventRoutes(SystemRoutes):
         Each event also requires the capabilities list and subscribe for its data_path, with its type in
         subscribe_event_types. Clients that read too slowly are disconnected.
         """
-        if not p.event_type.strip():
+        if not p.event_type:
             raise InvalidRequest("did not specify eventType to subscribe to")
-        return _stream(req, p.event_type.strip(), p)
+        return _stream(req, p.event_type, p)
 
     @read("events/subscribe/anomaly/{kind:path}", in_namespaces=True, node="this", hidden=True)
     async def subscribe_to_anomalies(self, req: CoreRequest, p: SubscribeToAnomalies) -> Response:

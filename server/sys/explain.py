@@ -11,6 +11,7 @@ from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.wire import SECONDS
 from ..logins.logins import identity_policies
 from ..logins.token_auth import by_accessor
+from ..mounts.canonical import resolve
 from ..namespaces.tenant import Tenant
 from ..policy import Decision
 from ..policy.grant import OPERATIONS
@@ -48,7 +49,7 @@ class ExplainRoutes(SystemRoutes):
         token, warnings = await _token(req, p), []
         found = await explained(req, token, p.path, p.operation, p.parameters, p.wrap_ttl)
         tenant, within = await located(req, found["path"])
-        route = tenant.router.route(found["operation"], within)
+        route = (await resolve(tenant.router, req.root, found["operation"], within)).route
         if route is None or (route.hidden and route.template == _ANY_PATH):
             warnings.append(_NO_SUCH_REQUEST)
         if not found["allowed"] and (missing := await _missing(req, token)):
@@ -73,10 +74,11 @@ async def explained(
     if operation in ("list", "scan") and not path.endswith("/"):
         path += "/"
     tenant, within = await located(req, path)
-    route = tenant.router.route(operation, within)
+    resolved = await resolve(tenant.router, req.root, operation, within)
+    route = resolved.route
     shown: dict[str, Any] = {"operation": operation, "path": path, "sudo_required": bool(route and route.sudo),
                              "allowed": False, "rule": "", "policies": {}}  # fmt: skip
-    if route is not None and not route.auth:
+    if not resolved.needs_token:
         return shown | {"allowed": True, "reason": "the path does not require a token"}
     try:
         acl = await tenant.acl(token)
@@ -84,8 +86,8 @@ async def explained(
         return shown | {"reason": "the entity of the token is disabled or deleted, or its policies cannot be compiled"}
     if not tenant.reaches(token):
         return shown | {"reason": "the token belongs to another namespace, which is not a parent of this one"}
-    where = tenant.below(token, within)
-    decision = acl.decide(operation, where, route, data=parameters or {}, wrap_ttl=wrap_ttl)
+    where = tenant.below(token, resolved.path)
+    decision = acl.decide(operation, where, route, names=resolved.names, data=parameters or {}, wrap_ttl=wrap_ttl)
     return shown | {
         "allowed": decision.allowed,
         "rule": decision.path,

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 from ...framework import Field, Params, delete, list_, patch, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.params import PageParams
+from ...framework.wire import PATH_NAME
 from ..external_keys.external_keys import StoredKey
 from ..external_keys.plugin import NAMES, check_moved
 from ..requests.request import CoreRequest
@@ -47,7 +48,7 @@ class KeyParams(KeyName):
 
 
 class Grant(KeyName):
-    mount: Annotated[str, Field("Path of the mount.")]
+    mount: Annotated[str, Field("Path of the mount.", PATH_NAME)]
 
 
 class ExternalKeyRoutes(SystemRoutes):
@@ -120,7 +121,7 @@ class ExternalKeyRoutes(SystemRoutes):
     @delete("external-keys/configs/{config}/keys/{key}/grants/{mount:some}", in_namespaces=True)
     async def change_key_grant(self, req: CoreRequest, p: Grant) -> None:
         """Allow a mount to use a key. To forbid it, delete this."""
-        key, mount = await self._key(req, p), f"{p.mount.strip('/')}/"
+        key, mount = await self._key(req, p), f"{p.mount}/"
         mounts = [*(each for each in key.mounts if each != mount), *([mount] if req.op != "delete" else [])]
         await req.tenant.external_keys.put_key(req.root, p.config, p.key, replace(key, mounts=mounts), verify=False)
 

@@ -9,6 +9,7 @@ from ...framework import Field, NoParams, Params, Response, list_, read, update
 from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import tidying
 from ...framework.wire import SECONDS
+from ..mounts.canonical import LEASE_ID, LEASE_PREFIX, resolve_lease_path
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, measured
 
@@ -20,7 +21,7 @@ class LookupParams(Params):
 
 
 class LeaseParams(LookupParams):
-    url_lease_id: Annotated[str, Field("Id of the lease, as part of the path.")] = ""
+    url_lease_id: Annotated[str, Field("Id of the lease, as part of the path.", LEASE_ID)] = ""
 
     def id(self) -> str:
         """The id in the path, to which policies apply, or else the one in the body."""
@@ -38,7 +39,7 @@ class RevokeParams(LeaseParams):
 
 
 class ForcedParams(Params):
-    prefix: Annotated[str, Field("Path that the leases are under.")]
+    prefix: Annotated[str, Field("Path that the leases are under.", LEASE_PREFIX)]
 
 
 class PrefixParams(ForcedParams):
@@ -46,7 +47,7 @@ class PrefixParams(ForcedParams):
 
 
 class ListParams(Params):
-    prefix: Annotated[str, Field("Path to list.")] = ""
+    prefix: Annotated[str, Field("Path to list.", LEASE_PREFIX)] = ""
 
 
 class CountParams(Params):
@@ -68,7 +69,7 @@ class LeaseRoutes(SystemRoutes):
         """Show a lease."""
         if not p.lease_id:
             raise InvalidRequest("lease_id must be specified")
-        shown = await req.tenant.leases.describe(req.root, p.lease_id)
+        shown = await req.tenant.leases.describe(req.root, await _stored_id(req, p.lease_id))
         if shown is None:
             raise InvalidRequest("invalid lease")
         if path := req.tenant.namespace.path:
@@ -78,22 +79,25 @@ class LeaseRoutes(SystemRoutes):
     @list_("leases/lookup[/{prefix:path}]", sudo=True, in_namespaces=True, node="any")
     async def list_leases(self, req: CoreRequest, p: ListParams) -> dict[str, Any]:
         """List the ids of leases under a path."""
-        return {"keys": existing(await req.tenant.leases.index.children(p.prefix.strip("/")))}
+        children = req.tenant.leases.index.children
+        keys = [key for prefix in await _spellings(req, p.prefix) for key in await children(prefix)]
+        return {"keys": existing(sorted(set(keys)))}
 
     @update("leases/renew[/{url_lease_id:some}]", "renew[/{url_lease_id:some}]", writes=False, in_namespaces=True)
     @measured("expire.renew")
     async def renew_lease(self, req: CoreRequest, p: RenewParams) -> Response:
         """Renew a lease."""
-        entry, life = await req.tenant.leases.renew(p.id(), p.increment)
+        entry, life = await req.tenant.leases.renew(await _stored_id(req, p.id()), p.increment)
         return Response(lease_id=entry.id, renewable=entry.renewable, lease_duration=life.ttl, warnings=life.warnings)
 
     @update("leases/revoke[/{url_lease_id:some}]", "revoke[/{url_lease_id:some}]", writes=False, in_namespaces=True)
     async def revoke_lease(self, req: CoreRequest, p: RevokeParams) -> Response | None:
         """Revoke a lease."""
+        id_ = await _stored_id(req, p.id())
         if p.sync:
-            await req.tenant.revocations.revoke(p.id())
+            await req.tenant.revocations.revoke(id_)
             return None
-        await req.tenant.revocations.revoke_later(p.id())
+        await req.tenant.revocations.revoke_later(id_)
         return Response(status=202, body=b"")
 
     @update("leases/revoke-prefix/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
@@ -101,18 +105,18 @@ class LeaseRoutes(SystemRoutes):
     @measured("expire.revoke-prefix")
     async def revoke_prefix(self, req: CoreRequest, p: PrefixParams) -> Response | None:
         """Revoke all leases under a path."""
-        if p.sync:
-            await req.tenant.revocations.revoke_prefix(p.prefix)
-            return None
-        await req.tenant.revocations.revoke_prefix_later(p.prefix)
-        return Response(status=202, body=b"")
+        revocations = req.tenant.revocations
+        for prefix in await _spellings(req, p.prefix):
+            await (revocations.revoke_prefix if p.sync else revocations.revoke_prefix_later)(prefix)
+        return None if p.sync else Response(status=202, body=b"")
 
     @update("leases/revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
     @update("revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
     @measured("expire.revoke-force")
     async def revoke_force(self, req: CoreRequest, p: ForcedParams) -> None:
         """Delete all leases under a path, even if their revocation fails."""
-        await req.tenant.revocations.revoke_prefix(p.prefix, force=True)
+        for prefix in await _spellings(req, p.prefix):
+            await req.tenant.revocations.revoke_prefix(prefix, force=True)
 
     @update("leases/tidy", writes=False, in_namespaces=True)
     async def tidy_leases(self, req: CoreRequest, p: NoParams) -> Response:
@@ -144,6 +148,19 @@ class LeaseRoutes(SystemRoutes):
         leases = req.tenant.leases
         counts = Counter(map(leases.accessor, await leases.index.given_up()))
         return {"lease_count": counts.total(), "counts": dict(counts)}
+
+
+async def _spellings(req: CoreRequest, prefix: str) -> list[str]:
+    """Return the prefixes under which the leases of a path are stored: the canonical one, which was authorized, and the
+    one that the client has written, because earlier releases kept the spelling of the request in a lease ID."""
+    return list(dict.fromkeys((await resolve_lease_path(req.tenant.router, req.root, prefix), prefix)))
+
+
+async def _stored_id(req: CoreRequest, id_: str) -> str:
+    """Return the ID under which a lease is stored. A client may append a listed key to any spelling of a path."""
+    path, slash, key = id_.rpartition("/")
+    canonical = await resolve_lease_path(req.tenant.router, req.root, path) + slash + key
+    return id_ if canonical == id_ or await req.root.get(req.tenant.leases.index.key(id_)) is not None else canonical
 
 
 def _limit(text: str) -> int:

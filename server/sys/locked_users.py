@@ -7,7 +7,8 @@ from typing import Annotated, Any
 
 from ...framework import Field, Params, read, update
 from ...framework.errors import NotFound, PermissionDenied
-from ..logins.lockout import stored
+from ...framework.wire import name_wire
+from ..logins.lockout import lockout_name, stored
 from ..requests.further import may_below
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
@@ -19,7 +20,7 @@ class LockedParams(Params):
 
 class LockedUser(Params):
     mount_accessor: Annotated[str, Field("Accessor of the auth mount.")]
-    alias_identifier: Annotated[str, Field("Name of the user, or id of the role.")]
+    alias_identifier: Annotated[str, Field("Name of the user, or id of the role.", name_wire(lockout_name))]
 
 
 class LockedUserRoutes(SystemRoutes):

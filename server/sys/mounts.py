@@ -11,7 +11,7 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, UnsupportedOperation
 from ...framework.params import specs_of
 from ...framework.storage import ReadView
-from ...framework.wire import INT, MAP, PAIRS, parse_bool, parse_duration
+from ...framework.wire import INT, MAP, PAIRS, PATH_NAME, parse_bool, parse_duration
 from ...plugins import Kind
 from ..config.model import LOCKOUT_TYPES
 from ..mounts import catalog
@@ -39,7 +39,7 @@ _SHOWN = ("accessor", "description", "external_entropy_access", "local", "option
 
 
 class MountPath(Params):
-    path: Annotated[str, Field("Path of the mount.")]
+    path: Annotated[str, Field("Path of the mount.", PATH_NAME)]
 
 
 class EnableParams(MountPath):
@@ -73,7 +73,7 @@ class TuneParams(ConfigFields, MountPath):
 def _place(req: CoreRequest, p: MountPath) -> tuple[str, str]:
     """The table and the point of the mount. Auth methods are at ``sys/auth/PATH`` and at ``sys/mounts/auth/PATH``."""
     table = req.path.partition("/")[0]
-    return table, f"{'auth/' if table == 'auth' else ''}{p.path.strip('/')}/"
+    return table, f"{'auth/' if table == 'auth' else ''}{p.path}/"
 
 
 class MountRoutes(SystemRoutes):
@@ -91,7 +91,7 @@ class MountRoutes(SystemRoutes):
         mount = req.tenant.router.get(point)
         if mount is None:
             what = "auth engine" if table == "auth" else "secret engine mount"
-            raise InvalidRequest(f"No {what} at {p.path.strip('/')}/")
+            raise InvalidRequest(f"No {what} at {p.path}/")
         return Response(data=describe(mount), flat=True)
 
     @update("mounts/{path:some}", in_namespaces=True)

@@ -16,6 +16,7 @@ from ...framework.slices import Slices
 from ...framework.storage import View
 from ...storage.prefix import PrefixView
 from ..http.body_budget import BodyBudget, Share
+from ..mounts.canonical import path_problem
 from ..requests.further import FurtherRequests
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
@@ -120,9 +121,9 @@ class MoveRoutes(SystemRoutes):
         mount, name = found
         if not isinstance(mount.engine, SecretKeeper):
             raise InvalidRequest(f"{mount.point} is a mount of type {mount.entry.type}, whose data cannot be moved")
-        if any(not part for part in name.removesuffix("/").split("/")) and name:
+        if parameter == "to" and name and not all(name.removesuffix("/").split("/")):
             raise InvalidRequest(f"{parameter}: a name in the path is empty")
-        caller = FurtherRequests(req, mount.point)
+        caller = FurtherRequests(req, mount.point, stored_names=parameter == "from")
         return _Place(mount.engine, PrefixView(req.root, mount.prefix), mount.point, name, caller)
 
 
@@ -141,6 +142,8 @@ class _Transfer:
     async def one(self, old: _Place, new: _Place) -> None:
         """Raises NotFound if there is no such secret, PermissionDenied, InvalidRequest and Busy."""
         kept = await old.engine.give(old.storage, old.name, old.caller)
+        if problem := path_problem("create", new.path):  # the subrequest would not say which secret of a folder it is
+            raise InvalidRequest(f"{new.path[:256]!a} is not a valid name for a secret: {problem}")
         self._size += kept.size
         if self._size > _MOST_BYTES:
             raise _too_much()

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, scan, update
 from ...framework.errors import InvalidRequest, existing
-from ...framework.wire import MAP
+from ...framework.wire import MAP, PATH_NAME
 from ..mounts.layout import Namespace, hash_unlock_key
 from ..requests.request import CoreRequest
 from ..requests.sudo import uses_sudo
@@ -23,7 +23,7 @@ _MOST_METADATA, _LONGEST_METADATA_KEY, _LONGEST_METADATA = 64, 128, 512
 
 
 class NamespacePath(Params):
-    path: Annotated[str, Field("Name of the namespace.")]
+    path: Annotated[str, Field("Name of the namespace.", PATH_NAME)]
 
 
 class NamespaceParams(NamespacePath):
@@ -36,7 +36,7 @@ class NamespaceParams(NamespacePath):
 
 class LockParams(Params):
     path: Annotated[
-        str, Field("Path of the namespace, relative to that of the request.", path=True, completes_path=True)
+        str, Field("Path of the namespace, relative to that of the request.", PATH_NAME, path=True, completes_path=True)
     ] = ""
 
 
@@ -133,9 +133,8 @@ class NamespaceRoutes(SystemRoutes):
         return None if p.unlock_key else Response(warnings=["Namespace unlocked using sudo capabilities"])
 
 
-def _child(req: CoreRequest, raw: str) -> Namespace | None:
+def _child(req: CoreRequest, name: str) -> Namespace | None:
     """The child of the request's namespace with this name. Raises InvalidRequest if the name is not allowed."""
-    name = raw.strip("/")
     if "/" in name:
         raise InvalidRequest("namespace name cannot contain /")
     if name in _RESERVED:
@@ -143,8 +142,7 @@ def _child(req: CoreRequest, raw: str) -> Namespace | None:
     return req.tenant.namespaces.at(f"{req.tenant.namespace.path}{name}/")
 
 
-def _new_name(req: CoreRequest, raw: str) -> str:
-    name = raw.strip("/")
+def _new_name(req: CoreRequest, name: str) -> str:
     shown = name[:_LONGEST_NAME]
     if any(character.isspace() for character in name):
         raise InvalidRequest(f'"{shown}" contains space characters that cannot be used in a namespace name')
@@ -174,9 +172,8 @@ def _metadata(raw: Mapping[str, Any]) -> dict[str, str]:
     return dict(raw)
 
 
-def _to_lock(req: CoreRequest, raw: str) -> Namespace:
+def _to_lock(req: CoreRequest, path: str) -> Namespace:
     """The namespace to lock or unlock: that of the request, or one below it at any depth."""
-    path = raw.strip("/")
     target = req.tenant.namespaces.at(f"{req.tenant.namespace.path}{path}/" if path else req.tenant.namespace.path)
     if target is None or target.tainted:
         raise InvalidRequest("requested namespace does not exist")

@@ -11,7 +11,7 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.secret_keeper import SecretKeeper
 from ...framework.slices import Slices
-from ...framework.wire import ANY_CASE, INT, MOMENT, SECONDS
+from ...framework.wire import INT, MOMENT, SECONDS, name_wire
 from ..mounts.mounts import Mount, Router
 from ..policy import Policy
 from ..policy.policies import StoredPolicy
@@ -29,17 +29,20 @@ _SETTINGS = {
     "allow_wildcards_in_identity_templates": "template_wildcards",
 }
 """The names of settings in the store, by those in the API."""
+_STORED_NAME = name_wire(lambda name: name.rstrip("/").lower(), ignores_case=True)
+"""For reading and deleting. It keeps white space, because earlier releases could store a name that ends in a space."""
+_NEW_NAME = name_wire(lambda name: name.lstrip().rstrip("/ ").lower(), ignores_case=True)
 
 
 class PolicyName(Params):
-    name: Annotated[str, Field("Name of the policy; not case-sensitive.", ANY_CASE)]
+    name: Annotated[str, Field("Name of the policy; not case-sensitive.", _STORED_NAME)]
 
 
 class PolicyFolder(Params):
-    name: Annotated[str, Field("List only names that begin with this one and a slash.", path=True)] = ""
+    name: Annotated[str, Field("List only names that begin with this one and a slash.", _STORED_NAME, path=True)] = ""
 
     async def names(self, req: CoreRequest) -> list[str]:
-        return await req.tenant.policies.names(req.root, _name(self.name) + "/" if self.name else "")
+        return await req.tenant.policies.names(req.root, self.name + "/" if self.name else "")
 
 
 class PolicyText(Params):
@@ -54,7 +57,8 @@ class PasswordPolicyParams(PolicyText, PasswordPolicyName):
     entropy_source: Annotated[str, Field("Source of the random numbers: platform.")] = ""
 
 
-class PolicyParams(PolicyText, PolicyName):
+class PolicyParams(PolicyText):
+    name: Annotated[str, Field("Name of the policy; not case-sensitive.", _NEW_NAME)]
     cas: Annotated[int | None, Field("Version to replace; -1 if the policy must not exist.", INT)] = None
     cas_required: Annotated[bool, Field("Require cas for this write and all later ones.")] = False
     expiration: Annotated[float | None, Field("Time when the policy expires and is deleted.", MOMENT)] = None
@@ -98,15 +102,13 @@ class PolicyRoutes(SystemRoutes):
     @read("policies/acl/{name:some}", in_namespaces=True, node="any")
     async def read_policy(self, req: CoreRequest, p: PolicyName) -> dict[str, Any]:
         """Show an ACL policy."""
-        name = _name(p.name)
-        return _shown(name, existing(await req.tenant.policies.get(req.root, name)))
+        return _shown(p.name, existing(await req.tenant.policies.get(req.root, p.name)))
 
     @read("policy/{name:some}", in_namespaces=True, node="any")
     async def read_old_policy(self, req: CoreRequest, p: PolicyName) -> Response:
         """Show an ACL policy, in the older format."""
-        name = _name(p.name)
-        stored = existing(await req.tenant.policies.get(req.root, name))
-        return Response(data={"name": name, "rules": stored.text}, flat=True)
+        stored = existing(await req.tenant.policies.get(req.root, p.name))
+        return Response(data={"name": p.name, "rules": stored.text}, flat=True)
 
     @update("policies/acl/{name:some}", in_namespaces=True)
     @measured("policy.set_policy")
@@ -125,24 +127,22 @@ class PolicyRoutes(SystemRoutes):
     @measured("policy.set_policy")
     async def patch_policy(self, req: CoreRequest, p: PolicyParams) -> Response:
         """Change an ACL policy. Missing fields keep their values."""
-        name = _name(p.name.strip())
         if "policy" in p.given and not p.policy:
             raise InvalidRequest(_NO_TEXT)
-        stored = await req.tenant.policies.get(req.root, name)
+        stored = await req.tenant.policies.get(req.root, p.name)
         if stored is None:
             raise InvalidRequest("policy not found")
         text = decode_text(p.policy) or stored.text
-        policy = await req.tenant.policies.put(req.root, name, text, cas=p.cas, **_settings(req, p, stored))
+        policy = await req.tenant.policies.put(req.root, p.name, text, cas=p.cas, **_settings(req, p, stored))
         warnings = [*policy.warnings, *await rules_without_effect(req.tenant.router, policy)]
         return Response(status=200, warnings=warnings)
 
     async def _write(self, req: CoreRequest, p: PolicyParams, text: str, warnings: list[str]) -> Response | None:
-        name = _name(p.name.strip())
         if not text:
             raise InvalidRequest(_NO_TEXT)
-        if len(name) > _MAX_NAME:
+        if len(p.name) > _MAX_NAME:
             raise InvalidRequest(f"the name of a policy has at most {_MAX_NAME} characters")
-        policy = await req.tenant.policies.put(req.root, name, text, cas=p.cas, **_settings(req, p))
+        policy = await req.tenant.policies.put(req.root, p.name, text, cas=p.cas, **_settings(req, p))
         warnings = [*warnings, *policy.warnings, *await rules_without_effect(req.tenant.router, policy)]
         return Response(warnings=warnings) if warnings else None
 
@@ -151,7 +151,7 @@ class PolicyRoutes(SystemRoutes):
     @measured("policy.delete_policy")
     async def delete_policy(self, req: CoreRequest, p: PolicyName) -> None:
         """Delete an ACL policy. Tokens with it lose its permissions immediately."""
-        await req.tenant.policies.delete(req.root, _name(p.name))
+        await req.tenant.policies.delete(req.root, p.name)
 
     # Password policies
 
@@ -222,10 +222,6 @@ def _settings(req: CoreRequest, p: PolicyParams, old: StoredPolicy | None = None
             raise InvalidRequest("cannot supply both 'expiration' and 'ttl' for policies")
         settings["expiration"] = req.tenant.clock.time() + p.ttl
     return settings
-
-
-def _name(raw: str) -> str:
-    return raw.rstrip("/").lower()
 
 
 async def rules_without_effect(router: Router, policy: Policy) -> list[str]:

@@ -15,6 +15,7 @@ from ...framework import Field, Params, delete, list_, read, update
 from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.params import PageParams
+from ...framework.wire import name_wire
 from ...storage.barrier import KEYRING, ROOT
 from ..requests.request import CoreRequest
 from ..seal.rekey import BACKUPS
@@ -32,7 +33,8 @@ class RawPath(Params):
     path: Annotated[str, Field("Key of the entry.")] = ""
 
 
-class RawListParams(RawPath, PageParams): ...
+class RawListParams(PageParams):
+    path: Annotated[str, Field("Key of the entry.", name_wire(lambda key: key.rstrip("/")))] = ""
 
 
 class RawReadParams(RawPath):
@@ -50,8 +52,7 @@ class RawRoutes(SystemRoutes):
     async def list_raw(self, req: CoreRequest, p: RawListParams) -> dict[str, Any]:
         """List the keys below a key."""
         self._serves_raw()
-        folder = p.path.rstrip("/")
-        return {"keys": existing(await req.root.list(f"{folder}/" if folder else "", p.after, max(p.limit, 0)))}
+        return {"keys": existing(await req.root.list(f"{p.path}/" if p.path else "", p.after, max(p.limit, 0)))}
 
     @read("raw[/]", "raw/{path:some}", sudo=True, node="any")
     async def read_raw(self, req: CoreRequest, p: RawReadParams) -> dict[str, Any]:

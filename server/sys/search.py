@@ -20,6 +20,7 @@ from ...framework.secret_keeper import SecretKeeper, expiry, nothing
 from ...framework.slices import Slices
 from ...framework.wire import SECONDS
 from ...storage.prefix import PrefixView
+from ..mounts.canonical import path_problem
 from ..policy import Decision
 from ..requests.further import FurtherRequests, answering
 from ..requests.request import CoreRequest
@@ -40,6 +41,9 @@ class SearchParams(Params):
     expires_within: Annotated[int, Field(
         "Find only secrets whose custom metadata expires has a date before the end of this time.", SECONDS
     )] = 0  # fmt: skip
+    invalid_names: Annotated[bool, Field(
+        "Find only secrets that an earlier release has stored under an invalid name. Rename them with sys/move."
+    )] = False  # fmt: skip
     limit: Annotated[int, Field(f"Find at most this many secrets, up to {_MOST}.")] = 100
 
 
@@ -65,6 +69,8 @@ class SearchRoutes(SystemRoutes):
         found, warnings = list[_Found](), list[str]()
         async for each in _secrets(req, p.folder.strip("/")):
             if latest is not None and (each.expiry is None or each.expiry > latest):
+                continue
+            if p.invalid_names and not path_problem("create", each.path):
                 continue
             text = "\n".join((each.path, *(f"{name}={value}" for name, value in each.notes.items()))).lower()
             if not all(word in text for word in words):
@@ -116,7 +122,7 @@ class _View:
         self.point = point
         self.engine = engine
         self._storage = storage
-        self.caller = FurtherRequests(req, point)
+        self.caller = FurtherRequests(req, point, stored_names=True)
         self._lists: dict[str, Decision | None] = {}  # by folder
         self._reads: dict[str, bool | None] = {}  # by folder; None: each of its paths has to be asked about
 

@@ -13,17 +13,18 @@ import orjson
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.storage import ReadView
-from ...framework.wire import ANY_CASE, STRINGS
+from ...framework.wire import STRINGS, name_wire
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
 UI_HEADERS_KEY: Final = "core/ui-headers"
 _UNSAFE = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110, section 5.5
 _MAX_HEADERS, _MAX_BYTES = 100, 8 << 10
+_HEADER_NAME = name_wire(lambda name: capwords(name, "-"), ignores_case=True)
 
 
 class HeaderName(Params):
-    header: Annotated[str, Field("Name of the header.", ANY_CASE)]
+    header: Annotated[str, Field("Name of the header.", _HEADER_NAME)]
 
 
 class HeaderReadParams(HeaderName):
@@ -44,13 +45,13 @@ class UiHeaderRoutes(SystemRoutes):
     @read("config/ui/headers/{header}", sudo=True, node="any")
     async def read_ui_header(self, req: CoreRequest, p: HeaderReadParams) -> dict[str, Any]:
         """Show a header."""
-        values = existing((await load_ui_headers(req.root)).get(capwords(p.header, "-")))
+        values = existing((await load_ui_headers(req.root)).get(p.header))
         return {"values": values} if p.multivalue else {"value": values[0]}
 
     @update("config/ui/headers/{header}", sudo=True)
     async def write_ui_header(self, req: CoreRequest, p: HeaderParams) -> Response:
         """Set a header."""
-        name = capwords(p.header, "-")
+        name = p.header
         if not p.values:
             raise InvalidRequest("header and values must be specified")
         if name.startswith("X-Vault-"):
@@ -69,7 +70,7 @@ class UiHeaderRoutes(SystemRoutes):
     async def delete_ui_header(self, req: CoreRequest, p: HeaderName) -> None:
         """Delete a header."""
         headers = await load_ui_headers(req.root)
-        if headers.pop(capwords(p.header, "-"), None) is not None:
+        if headers.pop(p.header, None) is not None:
             self._put_ui_headers(req, headers)
 
     def _put_ui_headers(self, req: CoreRequest, headers: dict[str, list[str]]) -> None:

@@ -10,9 +10,9 @@ from typing import Annotated, Any, Final
 from ...framework import Field, Params, Response, read
 from ...framework.errors import CaveauError, InvalidRequest, PermissionDenied
 from ...framework.records import dataclass
-from ...framework.routes import Route
 from ...framework.secret_keeper import SecretKeeper
 from ...framework.slices import Slices
+from ..mounts.canonical import ResolvedPath, resolve
 from ..mounts.mounts import Mount
 from ..namespaces.tenant import Tenant
 from ..policy import ACL
@@ -56,16 +56,16 @@ class WhoCanRoutes(SystemRoutes):
             raise InvalidRequest("path must be supplied")
         there, within = await located(req, p.path.lstrip("/"))
         within = _api_path(there, p.operation, within)
-        route = there.router.route(p.operation, within)
-        full = there.namespace.path + within
+        resolved = await resolve(there.router, req.root, p.operation, within)
+        full = there.namespace.path + resolved.path
         here = req.tenant.namespace
         shown: dict[str, Any] = {"operation": p.operation, "path": full.removeprefix(here.path)}
-        if route is not None and not route.auth:
+        if not resolved.needs_token:
             return Response(shown | {"holders": []}, warnings=["Everybody can do this, even without a token."])
         # the tokens of these namespaces reach the path
         above = [each for each in reversed(req.tenant.namespaces.above(there.namespace)) if here.holds(each)]
         tenants = [await req.tenant.namespaces.tenant(each) for each in above]
-        granted = _granted(tenants, full, p.operation, route)
+        granted = _granted(tenants, full, p.operation, resolved)
         return await _answer(req, shown, granted, "can do this")
 
 
@@ -184,14 +184,14 @@ def _shown(tenant: Tenant, each: _Holder) -> dict[str, Any]:
 
 
 async def _granted(
-    tenants: list[Tenant], full: str, operation: str, route: Route | None
+    tenants: list[Tenant], full: str, operation: str, resolved: ResolvedPath
 ) -> AsyncIterator[dict[str, Any]]:
     """Everybody in these namespaces whose policies allow an operation on a path, which includes its namespace. Also
     those whose policies would allow it but for the value of a template. They have no ``policies``, but ``why``."""
     for tenant in tenants:
         path = full.removeprefix(tenant.namespace.path)
         async for each in _holders(tenant):
-            decision = each.acl.decide(operation, path, route)
+            decision = each.acl.decide(operation, path, resolved.route, names=resolved.names)
             if decision.allowed and decision.policies:
                 yield _shown(tenant, each) | {"policies": sorted(decision.policies)}
             elif barred := each.acl.barred_rule(operation, path):

@@ -189,7 +189,7 @@ async def test_without_an_api_token_there_are_only_local_groups(server, okta):
 async def test_who_is_refused(server, okta):
     await refused(server, "Okta auth failed: Authentication failed", password="wrong")
     await refused(server, "Okta auth failed: Authentication failed", username="bob")
-    for more in ({"password": ""}, {"username": "a\x00"}, {"password": "\ud800"}):
+    for more in ({"password": ""}, {"username": "a\ufe00"}, {"password": "\ud800"}):
         await refused(server, "okta authentication failed", **more)
     for status in ("LOCKED_OUT", "PASSWORD_EXPIRED", "RECOVERY", ""):
         okta.status = status

@@ -21,7 +21,7 @@ from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
 from ...requests.limiting import admit_lease
 from ...requests.request import CoreRequest
-from ...requests.wrapping import can_wrap, wrap
+from ...requests.wrapping import has_content, wrap
 from ..records import Profile, new_id
 from .factors import Credentials, Factors, Given
 from .records import Enforcement
@@ -169,7 +169,7 @@ class LoginMfa:
                 await admit_lease(call)
             made = Response(warnings=response.warnings)
             await issue(call, made, pending.auth, profile, pending.role, pending.path)
-            if incoming.wrap_ttl and can_wrap(made):
+            if incoming.wrap_ttl and has_content(made):
                 return await wrap(tenant, txn, made, incoming.path, incoming.wrap_ttl, incoming.id)
             return made
 

@@ -397,7 +397,7 @@ async def test_a_long_name_does_not_stop_the_server(server):
 
 async def test_spaces_and_accents_do_not_give_more_guesses():
     names = "Zoe", "zoé", "  zoe\u0301 ", "Zoe\u3000" + " " * 300, "ZOË"
-    assert {lockout._short(name) for name in names} == {"zoe"}
+    assert {lockout.lockout_name(name) for name in names} == {"zoe"}
 
 
 async def test_a_flood_of_names_does_not_fill_the_store(server, monkeypatch):

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from caveau.framework import jsontext
 from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.edge.answers import render
 
 PICK_UPS = ("sys/wrapping/unwrap", "sys/wrapping/rewrap")
 
@@ -80,3 +81,41 @@ async def test_the_old_path_for_unwrapping_still_works(server):
     assert "sys/wrapping/unwrap" in answer.warnings[0]
     await server.call("update", "cubbyhole/response", {"a": "b"})
     assert not (await server.call("read", "cubbyhole/response")).warnings
+
+
+@pytest.fixture
+async def pki(server):
+    await server.call("update", "sys/mounts/pki", {"type": "pki"})
+    await server.call("update", "pki/root/generate/internal", {"common_name": "Home CA", "key_type": "ec"})
+
+
+@pytest.mark.usefixtures("pki")
+@pytest.mark.parametrize("path", ["pki/ca/pem", "pki/ca", "identity/oidc/.well-known/openid-configuration"])
+async def test_a_response_without_an_envelope_is_wrapped(server, path):
+    direct = render(await server.call("read", path), "")
+    response = await server.call("read", path, wrap_ttl=60.0)
+    assert (response.body, response.data, response.bare) == (None, None, False)
+    token = response.wrap_info.token
+    token = (await server.call("update", "sys/wrapping/rewrap", {"token": token})).wrap_info.token
+    token = (await server.call("update", "sys/wrapping/unwrap", {"token": token}, wrap_ttl=60.0)).wrap_info.token
+    unwrapped = render(await server.call("update", "sys/wrapping/unwrap", {}, token), "")
+    assert (unwrapped.status, unwrapped.body) == (direct.status, direct.body)
+    assert unwrapped.headers.items() >= direct.headers.items()
+
+
+async def test_wrapped_data_cannot_pose_as_a_raw_response(server):
+    data = {"http_raw_body": "eA==", "http_content_type": "text/html", "http_status_code": 200, "http_headers": {}}
+    token = (await server.call("update", "sys/wrapping/wrap", data, wrap_ttl=60.0)).wrap_info.token
+    response = await server.call("update", "sys/wrapping/unwrap", {}, token)
+    assert (response.body, response.data["data"]) == (None, data)
+
+
+async def test_a_stream_is_not_sent_to_a_client_that_asks_for_wrapping(server):
+    with pytest.raises(InvalidRequest, match="cannot be wrapped"):
+        await server.call("read", "sys/events/subscribe/*", {"json": True}, wrap_ttl=60.0)
+
+
+async def test_the_public_status_is_never_wrapped(server):
+    """Clients send the header with every request if VAULT_WRAP_TTL is set."""
+    for path in ("sys/health", "sys/seal-status", "sys/leader", "sys/init"):
+        assert (await server.call("read", path, wrap_ttl=60.0)).wrap_info is None

@@ -1,0 +1,78 @@
+"""Finds the policy rule for a canonical path whose names have several spellings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from ..mounts.path_names import PathName, respell
+from .grant import Grant, grant_for
+from .paths import PathRules, may_reach
+
+_CACHE_SIZE: Final = 32
+
+
+class RespelledRules:
+    """The rules of an ACL with their names in canonical form.
+
+    A rule for ``auth/userpass/users/Ann`` applies to a request for ``auth/userpass/users/ann``. Rules that differ only
+    in the spelling of a name are merged like rules for the same path, so ``deny`` wins.
+    """
+
+    def __init__(self, rules: PathRules[Grant]) -> None:
+        self._rules = rules
+        self._cache: dict[tuple[object, ...], PathRules[Grant]] = {}
+
+    def find(self, op: str, path: str, names: Sequence[PathName]) -> Grant | None:
+        """Return the rule that decides about ``op`` on ``path``, which has at least one of ``names``."""
+        directory = "".join(f"{segment}/" for segment in path.split("/")[: names[0].start(path)])
+        key = (op, directory, *names)
+        rules = self._cache.get(key)
+        if rules is None:
+            if len(self._cache) >= _CACHE_SIZE:
+                self._cache.clear()
+            rules = self._cache[key] = self._index(op, path, names, directory)
+        canonical = respell(path, path, names, is_prefix=False)
+        if op in ("list", "scan"):
+            return rules.find_either(canonical.removesuffix("/") + "/")
+        return rules.find(canonical)
+
+    def _index(self, op: str, path: str, names: Sequence[PathName], directory: str) -> PathRules[Grant]:
+        """Index the rules that can match a path in ``directory``, the part of ``path`` before its first name."""
+
+        def exact(text: str, grant: Grant) -> str:
+            canonical = respell(text, path, names, is_prefix=False)
+            if not text.endswith("/"):
+                return canonical
+            if op in ("list", "scan"):
+                return canonical.removesuffix("/") + "/"
+            # A rule for "sys/mounts/kv/" has never allowed a write, because no write can have such a path. And if it
+            # only allows listing the directory, it must not hide a wildcard rule for the object of the same name.
+            capabilities = grant.rule.capabilities
+            return canonical if "deny" in capabilities or (op in ("read", "delete") and op in capabilities) else text
+
+        literal: dict[tuple[str, bool], Grant] = {}
+        for text, grant in self._rules.exact.items():
+            if text.startswith(directory):
+                key = exact(text, grant), False
+                literal[key] = _merged(literal.get(key), grant)
+        for text, grant in self._rules.prefixes.items():
+            if text.startswith(directory) or directory.startswith(text):
+                key = respell(text, path, names, is_prefix=True), True
+                literal[key] = _merged(literal.get(key), grant)
+        wild: dict[str, Grant] = {}
+        for text, grant in self._rules.wild.items():
+            if may_reach(text, directory):
+                rule = respell(text[:-1], path, names, is_prefix=True) + "*" if text[-1] == "*" else exact(text, grant)
+                if _wildcards(rule) != _wildcards(text):  # Unicode normalization must not turn a name into a pattern
+                    rule = text
+                wild[rule] = _merged(wild.get(rule), grant)
+        return PathRules(wild, literal)
+
+
+def _merged(first: Grant | None, second: Grant) -> Grant:
+    return second if first is None else grant_for(first.path, first.rules + second.rules)
+
+
+def _wildcards(rule: str) -> tuple[int, int]:
+    return rule.count("+"), rule.count("*")
