@@ -57,7 +57,9 @@ class ServerContext(ssl.SSLContext):
     """If the key exchange is restricted to ``groups``, this one accepts the connections (see ``key_exchange.py``)."""
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> Any:
-        return (self.with_all_groups or super()).wrap_bio(*arguments, **options)
+        if self.with_all_groups is not None:
+            return self.with_all_groups.wrap_bio(*arguments, **options)
+        return super().wrap_bio(*arguments, **options)
 
     def prepare(self) -> None:
         """Create ``with_client_certificates``, if clients may be asked. This takes a moment."""

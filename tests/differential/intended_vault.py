@@ -298,9 +298,9 @@ VAULT = (
         aspect=_ANY,
     ),
     Intended(
-        "a kubernetes_ca_cert that is no certificate is stored, with a warning",
+        "a configuration with an invalid kubernetes_ca_cert is stored, with a warning",
         request=r"GET auth/k8s-\$n/config",
-        aspect=r"value data\.(kubernetes_ca_cert|issuer|disable_iss_validation)",
+        aspect=r"(type|value) data\.(kubernetes_ca_cert|issuer|disable_\w+|pem_keys|token_reviewer_jwt_set)",
     ),
 )
 ALL = (*(each for each in INTENDED if "Vault" not in each.reason), *VAULT)
