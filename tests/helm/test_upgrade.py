@@ -1,0 +1,35 @@
+"""``helm upgrade`` against a real API server, because only there can the chart look up what is installed."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+
+import pytest
+from caveau.tests.kube_apiserver import _ADMIN, kube_apiserver
+
+from .rendered import CHART, config
+
+pytestmark = pytest.mark.long
+
+
+def test_an_upgrade_neither_opens_nor_closes_key_share_operations(tmp_path):
+    with kube_apiserver() as cluster:
+        (tmp_path / "ca.pem").write_text(cluster.ca)
+        environment = {
+            "HELM_KUBEAPISERVER": cluster.address, "HELM_KUBETOKEN": _ADMIN, "HELM_KUBECAFILE": f"{tmp_path}/ca.pem",
+            "HOME": str(tmp_path), "PATH": os.environ["PATH"],
+        }  # fmt: skip
+
+        def after(command, *values):
+            argv = ["helm", command, "caveau", CHART, "--namespace=test", "--set=tls.secretName=own", *values]
+            subprocess.run(argv, env=environment, check=True, timeout=120)
+            text = cluster("GET", "/api/v1/namespaces/test/configmaps/caveau")["data"]["caveau.hcl"]
+            return config(text, tmp_path).enable_unauthenticated_access
+
+        assert after("install") == ()
+        assert after("upgrade", "--set=unauthenticatedAccess={generate-root}") == ("generate-root",)
+        assert after("upgrade") == ()
+        # Like the configuration of an older release, this one lacks the chart's own setting.
+        assert after("upgrade", '--set=extraConfig=enable_unauthenticated_access = ["rekey"]') == ("rekey",)
+        assert after("upgrade") is None
