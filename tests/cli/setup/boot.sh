@@ -28,8 +28,8 @@ mount -t tmpfs -o mode=1777 tmpfs "$root/tmp"
 # The overlay does not show a clone that is below /tmp, or on another file system.
 clone=$(realpath "$(dirname "$0")/../../..")
 if [ ! -e "$root$clone/pyproject.toml" ]; then
-    mkdir -p "$root$clone"
-    mount --bind -o ro "$clone" "$root$clone"
+    mkdir -p "$root$clone" "$changes/clone-upper" "$changes/clone-work"
+    mount -t overlay overlay -o "lowerdir=$clone,upperdir=$changes/clone-upper,workdir=$changes/clone-work" "$root$clone"
 fi
 
 # Its network leads nowhere.
