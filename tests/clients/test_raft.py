@@ -91,10 +91,13 @@ def test_a_cluster_is_made_looked_at_and_taken_apart_with_the_commands(nodes: No
     assert [line.split()[0] + line.split()[2] for line in out.splitlines()[2:]] == ["firstleader", "secondfollower"]
     assert run("operator raft list-peers", at=nodes.second, program=program)[1] == out
     until(lambda: json.loads(run("operator raft autopilot state", "-format=json", program=program)[1])["Healthy"])
-    members = json.loads(run("operator members", "-format=json", program=program)[1])["Nodes"]
-    assert [(node["api_address"], node["active_node"]) for node in members] == [
-        (nodes.first.address, True), (nodes.second.address, False)
-    ]  # fmt: skip
+
+    def members() -> list[tuple[str, bool]]:
+        listed = json.loads(run("operator members", "-format=json", program=program)[1])["Nodes"]
+        return [(node["api_address"], node["active_node"]) for node in listed]
+
+    # The list omits a node that responds late, which happens on a busy machine.
+    until(lambda: members() == [(nodes.first.address, True), (nodes.second.address, False)], problem=members)
     assert run("operator raft demote", "second", program=program)[0] == 0
     assert nodes.voters() == {"first"}
     assert run("operator raft promote", "second", program=program)[0] == 0
@@ -116,7 +119,8 @@ def test_hvac_joins_reads_and_removes(nodes: Nodes) -> None:
         nodes.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
         second.secrets.kv.v1.create_or_update_secret("a", {"x": "1"}, mount_point="kv")
         assert nodes.client.secrets.kv.v1.read_secret("a", mount_point="kv")["data"] == {"x": "1"}
-        assert second.sys.read_leader_status()["leader_address"] == nodes.first.address
+        # The address is empty if the active node responds late.
+        until(lambda: second.sys.read_leader_status()["leader_address"] == nodes.first.address)
         nodes.client.sys.remove_raft_node("second")
         servers = nodes.client.sys.read_raft_config()["data"]["config"]["servers"]
         assert [server["node_id"] for server in servers] == ["first"]
