@@ -170,6 +170,18 @@ async def test_unclean_paths_are_redirected_within_the_server(http, path, locati
     assert (await http.ask("POST", path, {})).body == b""
 
 
+@pytest.mark.advisory("HCSEC-2026-05", "CVE-2026-3605")
+@pytest.mark.parametrize("parent", ["../", "%2e%2e/", "..%2f", "%2E%2E%2F", "%252e%252e/"])
+async def test_a_parent_reference_does_not_delete_a_secret_outside_of_the_policy(http, server, parent):
+    await server.call("update", "kv-v2/data/bank", {"data": {"pin": "1"}})
+    await server.policy("mine", 'path "kv-v2/metadata/mine/*" { capabilities = ["delete"] }')
+    token = await server.token(["mine"])
+    response = await http.ask("DELETE", f"/v1/kv-v2/metadata/mine/{parent}bank", token=token)
+    if location := response.headers.get("location"):
+        await http.ask("DELETE", location, token=token)
+    assert (await http.ask("GET", "/v1/kv-v2/data/bank")).status == 200
+
+
 @pytest.mark.parametrize(
     ("path", "status"),
     [

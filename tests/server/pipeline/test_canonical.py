@@ -34,6 +34,7 @@ async def log_in(server, name="Ann", **incoming):
     return await server.call("update", f"auth/userpass/login/{name}", {"password": "pw"}, "", **incoming)
 
 
+@pytest.mark.advisory("HCSEC-2026-43", "CVE-2026-89322")
 @pytest.mark.parametrize("directory", ["sys/policies/acl", "sys/policy"])
 @pytest.mark.parametrize("name", ["admin ", " admin", "admin/ ", "ADMIN / ", "Admin"])
 async def test_a_denied_policy_cannot_be_replaced_under_another_spelling(server, directory, name):
@@ -228,6 +229,7 @@ async def test_an_exemption_from_rate_limits_applies_in_any_spelling(server):
 INVALID_NAMES = ("ann/../bank/pin", "ann/./pin", "ann/two\nlines", "ann/" + "é" * 6000)
 
 
+@pytest.mark.advisory("HCSEC-2026-05", "CVE-2026-3605")
 @pytest.mark.parametrize("name", [*INVALID_NAMES, "ann/\ud800"], ids=range(5))
 @pytest.mark.parametrize("route", ["sys/copy", "sys/move"])
 async def test_a_subrequest_creates_no_name_that_a_direct_write_rejects(server, route, name):
