@@ -12,11 +12,21 @@ from . import configurations
 from .accepted import CONFIGURATIONS, unexplained
 
 
+def _names_in_use(releases):
+    """Return the directives that a configuration may contain today: those of Vault, and those of the latest release."""
+    latest = [*releases.values()][-1] / "caveau"
+    source = "".join(file.read_text() for file in (*latest.glob("server/config/*.py"), *latest.glob("agent/*.py")))
+    return {
+        place: [name for name in names if name in source or name in configurations.PLACES[place][2]]
+        for place, names in configurations.names().items()
+    }
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
 def test_configurations_that_a_release_accepted_are_still_accepted(releases, release, tmp_path):
     command = [*python(releases[release]), "-P", configurations.__file__]
-    output = subprocess.check_output(command, input=json.dumps(configurations.names()), text=True, cwd=tmp_path)
+    output = subprocess.check_output(command, input=json.dumps(_names_in_use(releases)), text=True, cwd=tmp_path)
     accepted = json.loads(output)
     assert {label.partition(":")[0] for label, _ in accepted} == configurations.PLACES.keys()
     regressions = [
