@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sqlite3
 import stat
 import tempfile
 import time
+from contextlib import closing
 from pathlib import Path
 from statistics import median
 
@@ -14,6 +16,7 @@ from ...framework.errors import CaveauError, StoreInUse
 from ...framework.files import sync
 from ...framework.storage import Physical
 from ...storage.sqlite import SqliteStore
+from ...storage.table import Table, connect
 from ..config import ConfigError, ServerConfig
 from ..expiry.lease_index import unescape
 from ..policy.upgrade import ADVICE, ambiguous_policies
@@ -50,9 +53,22 @@ def check(found: Check, config: ServerConfig) -> None:
         found.add("Check Storage Access", ERROR, str(error), advice)
     else:
         found.add("Check Storage Access", *_rated(seconds, "A commit"))
-        if ambiguous:
-            names = ", ".join(f"{unescape(name)} (namespace ID {namespace})" for namespace, name in ambiguous)
-            found.add("Check Stored Policies", WARNING, f"These policies are ambiguous: {names}.", ADVICE)
+        _report_policies(found, ambiguous)
+
+
+def _report_policies(found: Check, ambiguous: list[tuple[str, str]]) -> None:
+    if ambiguous:
+        names = ", ".join(f"{unescape(name)} (namespace ID {namespace})" for namespace, name in ambiguous)
+        found.add("Check Stored Policies", WARNING, f"These policies are ambiguous: {names}.", ADVICE)
+
+
+def _check_raft_state(found: Check, state: Path) -> None:
+    """Read the applied state of a Raft node without changing it. SQLite allows that while the server is running."""
+    try:
+        with closing(connect(state)) as reader:
+            _report_policies(found, asyncio.run(ambiguous_policies(Table(state, reader).list)))
+    except (sqlite3.Error, CaveauError) as error:
+        found.add("Check Stored Policies", WARNING, f"{state} cannot be read: {error}")
 
 
 def _place(found: Check, path: Path, file: Path | None) -> bool:
@@ -84,10 +100,11 @@ def _place(found: Check, path: Path, file: Path | None) -> bool:
         message = f"{path} belongs to user {owner}, so the store was not opened."
         found.add("Check Storage Access", WARNING, message, _OTHER_USER)
         return False
-    if any(folder.glob("state-*.sqlite3")):
+    if state := max(folder.glob("state-*.sqlite3"), default=None):
         found.add(
             "Check Storage Access", message="The directory has a cluster node, whose log only the server can open."
         )
+        _check_raft_state(found, state)
         return False
     if file is None or not file.exists():
         found.add("Check Storage Access", message="There is no store yet. The server creates one.")
@@ -119,7 +136,7 @@ async def _try(physical: Physical) -> tuple[float, list[tuple[str, str]]]:
             times.append(time.perf_counter() - began)
         await physical.get(_PROBE)
         await physical.commit({_PROBE: None})
-        return median(times), await ambiguous_policies(physical)
+        return median(times), await ambiguous_policies(physical.list)
     finally:
         await physical.close()
 

@@ -11,13 +11,13 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
 import orjson
 
-from ...framework.storage import Physical, ReadView
+from ...framework.storage import ReadView
 from ...storage.store import Store, Transaction
 from ..expiry.lease_index import unescape
 from ..mounts.layout import AMBIGUOUS_POLICIES, Namespace
@@ -74,12 +74,12 @@ async def _without_field(view: ReadView, key: str) -> dict[str, Any] | None:
     return record if record and _FIELD not in record else None
 
 
-async def ambiguous_policies(store: ReadView | Physical) -> list[tuple[str, str]]:
+async def ambiguous_policies(list_keys: Callable[[str], Awaitable[Sequence[str]]]) -> list[tuple[str, str]]:
     """Return the namespace ID and the escaped name of each policy that has a marker."""
     return [
         (directory.rstrip("/"), name)
-        for directory in await store.list(AMBIGUOUS_POLICIES)
-        for name in await store.list(AMBIGUOUS_POLICIES + directory)
+        for directory in await list_keys(AMBIGUOUS_POLICIES)
+        for name in await list_keys(AMBIGUOUS_POLICIES + directory)
     ]
 
 
@@ -88,7 +88,7 @@ async def report_ambiguous_policies(store: Store, namespaces: Iterable[Namespace
     or whose namespace is gone."""
     by_id = {namespace.id: namespace for namespace in namespaces}
     names = []
-    for id_, name in await ambiguous_policies(store):
+    for id_, name in await ambiguous_policies(store.list):
         if id_ in by_id and await _without_field(store, f"{by_id[id_].prefix}sys/policy/{name}"):
             names.append(f"{by_id[id_].path}sys/policies/acl/{unescape(name)}")
         else:

@@ -11,10 +11,12 @@ from caveau.server.sys.host import VERSIONS_KEY
 from caveau.tests.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from caveau.tests.released import python
 from caveau.tests.server.harness import Server
+from caveau.tests.waiting import until
 
 RULE = 'path "cubbyhole/{{identity.entity.metadata.team}}/key" { capabilities = ["read"] }'
 SLASHES = "allow_slashes_in_identity_templates"
 OLD, NEW, OTHER = (f"1.21.0+caveau.0.1.0+g{commit}" for commit in ("8a6bddba", "c20ecf6a", "12345678"))
+RAFT_CONFIG = CAVEAU_CONFIG.replace('"sqlite"', '"raft"').replace("caveau.db", "data")
 
 
 @pytest.mark.parametrize(
@@ -63,17 +65,19 @@ async def test_an_ambiguous_policy_denies_slashes_and_is_logged_until_it_is_writ
 
 
 @pytest.mark.slow
-def test_policies_keep_their_meaning_across_upgrades_and_a_downgrade(releases, tmp_path):
+@pytest.mark.parametrize("config", [CAVEAU_CONFIG, RAFT_CONFIG], ids=["sqlite", "raft"])
+def test_policies_keep_their_meaning_across_upgrades_and_a_downgrade(releases, tmp_path, config):
     programs = {release: [*python(directory), "-m", "caveau"] for release, directory in releases.items()}
     keys = {}
 
     def run_version(program, prefix=""):
         """Start a version, write two policies with it, and return what all policies allow and the log."""
-        with server_at(tmp_path, program, CAVEAU_CONFIG) as server:
+        with server_at(tmp_path, program, config) as server:
             client = hvac.Client(server.address)
             if not keys:
                 keys.update(client.sys.initialize(1, 1))
             client.sys.submit_unseal_key(keys["keys"][0])
+            until(lambda: client.sys.read_health_status(method="HEAD").status_code == 200)
             client.token = keys["root_token"]
             for name, value in (("allow", True), ("deny", False)) if prefix else ():
                 client.write_data(f"sys/policies/acl/{prefix}-{name}", data={"policy": RULE, SLASHES: value})
