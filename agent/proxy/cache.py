@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import field
 from typing import Any
+from urllib.parse import unquote
 
 from ...framework.records import dataclass
 from ...server.logs.logs import values
@@ -22,6 +24,10 @@ from .upstream import Reply, Unreachable, json_object
 
 _log = logging.getLogger("caveau.agent.cache")
 
+_REVOCATION = re.compile(
+    r"/v1/(?:[^/]+/)*?((?:auth/token|sys/leases|sys)/revoke(?:-self|-accessor|-orphan|-prefix|-force)?(?:/.*)?)"
+)
+"""Matches the path of a revocation. The group has it without the namespace that it may begin with."""
 _RETRY = 5.0  # seconds after a renewal that failed
 _CHECK = 5.0  # seconds between two checks whether a token still exists
 _MOST = 10_000
@@ -80,9 +86,9 @@ class LeaseCache:
         """Keep an answer if it has a lease or a token. If it confirms a revocation, forget what was revoked."""
         if reply.status >= 300 or reply.rest is not None or len(reply.body) > LARGEST:
             return
-        if path.startswith(("/v1/auth/token/revoke", "/v1/sys/leases/revoke", "/v1/sys/revoke")):
-            self._revoked(path, token, body)
-            if path.startswith("/v1/auth/token/"):
+        if revocation := _REVOCATION.fullmatch(unquote(path)):
+            self._revoked(revocation[1], token, body)
+            if revocation[1].startswith("auth/token/"):
                 self._copies.recheck()
             return
         if not self._keeps:
@@ -172,13 +178,13 @@ class LeaseCache:
 
     def _revoked(self, path: str, token: str, body: bytes) -> None:
         given = json_object(body)
-        what = path.removeprefix("/v1/").removeprefix("auth/").removeprefix("sys/").removeprefix("leases/")
+        what = path.removeprefix("auth/").removeprefix("sys/").removeprefix("leases/")
         what, _, rest = what.removeprefix("token/").partition("/")
         if what == "revoke-self":
             self._evict_token(token)
         elif what == "revoke-accessor":
             self._evict(self._matching(lambda each: each.accessor == given.get("accessor") != ""))
-        elif path.startswith("/v1/auth/token/"):
+        elif path.startswith("auth/token/"):
             self._evict_token(str(given.get("token") or rest), children=what != "revoke-orphan")
         elif what == "revoke":
             lease = rest or given.get("lease_id")

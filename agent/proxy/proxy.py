@@ -45,8 +45,6 @@ _PATIENCE = 3.0
 not asked for copied secrets for as long."""
 _COUNTERS = ("proxy.success", "proxy.client_error", "proxy.error", "cache.hit", "cache.miss")
 _OF_BROWSERS = ("Origin", "Sec-Fetch-Site")
-_ABOUT_A_TOKEN = frozenset({"/v1/auth/token/lookup-self", "/v1/auth/token/renew-self", "/v1/auth/token/lookup",
-                            "/v1/auth/token/renew"})  # fmt: skip
 
 
 class Proxy:
@@ -172,7 +170,8 @@ class Proxy:
             return answer
 
         async def answered(request: HttpRequest) -> Answer:
-            path, _, query = request.raw_path.partition("?")
+            # A fragment is not sent to the server, so it must not hide the path from the checks here.
+            path, _, query = request.raw_path.partition("#")[0].partition("?")
             if (rejection := restrictions.reject_path(config.listener, path)) is not None:
                 return rejection
             if path == f"/{self._name}/v1/metrics":
@@ -239,7 +238,8 @@ class Proxy:
             self._on_refused()
         if reply.rest is not None:
             return Stream(reply.status, reply.rest, reply.headers)
-        if use and token == self._token and path in _ABOUT_A_TOKEN and reply.status == 200:
+        # This looks at the response, because a lookup has many paths: encoded, in a namespace, or wrapped.
+        if use and self._token and self._token.encode() in reply.body:
             reply = reply._replace(body=_without_token(reply.body, self._token))
         return Answer(reply.status, restrictions.redact(listener, path, reply.body), reply.headers)
 
@@ -335,7 +335,8 @@ def _without_token(body: bytes, token: str) -> bytes:
         return body
     for part, names in (("data", ("id", "accessor")), ("auth", ("client_token", "accessor"))):
         found = answer.get(part)
-        if isinstance(found, dict) and token in (found.get(name) for name in names):
+        if isinstance(found, dict) and found.get(names[0]) == token:
             for name in names:
                 found.pop(name, None)
-    return json.dumps(answer).encode()
+            body = json.dumps(answer).encode()
+    return body

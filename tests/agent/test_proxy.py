@@ -288,3 +288,36 @@ def test_a_listener_enforces_the_settings_that_hide_or_limit_the_api(caveau: Ser
         body = {"input": "A" * 200}
         assert asked(address, "/v1/sys/tools/hash", "POST", body)[0] == 413
         assert asked(address, "/v1/sys/tools/hash", "POST", body, X_Vault_Token=caveau.token)[0] == 200
+
+
+def test_a_fragment_does_not_bypass_the_settings_of_a_listener(caveau: Server, home: Home) -> None:
+    settings = "redact_version = true\ndisable_unauthed_generate_root_endpoints = true"
+    with proxy(caveau, home, token="", listener=settings) as address:
+        assert asked(address, "/v1/sys/generate-root/attempt#x?y")[0] == 403
+        assert asked(address, "/v1/sys/seal-status#")[2]["version"] == ""
+
+
+def test_no_spelling_of_a_lookup_reveals_the_agents_token(caveau: Server, home: Home) -> None:
+    caveau.write("sys/namespaces/lookups", {})
+    with proxy(caveau, home) as address:
+        wrapping = asked(address, "/v1/auth/token/lookup-self", X_Vault_Wrap_TTL="60")[2]["wrap_info"]["token"]
+        for _, _, response in (
+            asked(address, "/v1/auth/token/%6cookup-self"),
+            asked(address, "/v1/lookups/auth/token/lookup-self"),
+            asked(address, "/v1/sys/wrapping/unwrap", "POST", X_Vault_Token=wrapping),
+        ):
+            assert response["data"]["policies"] == ["root"]
+            assert not response["data"].keys() & {"id", "accessor"}
+
+
+@pytest.mark.parametrize("namespace", ["", "revocations/"])
+def test_a_revocation_evicts_cached_responses_however_it_is_spelled(caveau: Server, home: Home, namespace: str) -> None:
+    if namespace:
+        caveau.write(f"sys/namespaces/{namespace[:-1]}", {})
+    with proxy(caveau, home) as address:
+        request = (address, f"/v1/{namespace}auth/token/create", "POST", {"policies": ["default"], "ttl": "1h"})
+        token = asked(*request)[2]["auth"]["client_token"]
+        assert asked(*request)[2]["auth"]["client_token"] == token
+        path = f"/v1/{namespace}auth/token/revoke-self" if namespace else "/v1/auth/token%2Frevoke-self"
+        assert asked(address, path, "POST", X_Vault_Token=token)[0] == 204
+        assert asked(*request)[2]["auth"]["client_token"] != token
