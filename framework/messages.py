@@ -84,6 +84,11 @@ class Request:
         """The TLS client's own certificate, as plugins asked for it before there was ``peer_certificates``."""
         return self.peer_certificates[0] if self.peer_certificates else None
 
+    @property
+    def may_redirect(self) -> bool:
+        """Whether a redirect is safe. Vault's clients send their token again when they follow one."""
+        return self.client is None
+
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
         """Announce what the handler of an ``external`` route is about to create or change outside the store.
 

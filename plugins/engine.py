@@ -201,8 +201,8 @@ class PluginEngine(HostedEngine):
         if response is None or (not response.headers and response.body is None):
             return
         allowed = {name.lower() for name in self.system.allowed_headers()}
-        if req.client is not None and 300 <= response.status < 400:
-            allowed.discard("location")  # Vault's clients send their token again when they follow a redirect
+        if 300 <= response.status < 400 and (response.wrap_ttl or not req.may_redirect):
+            allowed.discard("location")
         headers = {name: text for name, text in response.headers.items() if name.lower() in allowed}
         if response.body is not None or "content-type" in map(str.lower, headers):
             own = [headers.pop(name) for name in [*headers] if name.lower() == _CSP.lower()]

@@ -128,6 +128,12 @@ class CoreRequest(Request):
     after_commit: list[AfterCommit] = None  # type: ignore[assignment]  # of requests that write
     intents: list[str] | None = None  # ids of the handler's intents, if it has external effects
 
+    @property
+    def may_redirect(self) -> bool:
+        # A token that is not valid here may be valid in another namespace or from another address. A wrapped response
+        # goes to the client that unwraps it, which may send a token.
+        return not (self.incoming.token or self.incoming.wrap_ttl)
+
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` when the request is committed, if it writes."""
         on_commit(self.root, callback)

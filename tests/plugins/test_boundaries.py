@@ -68,6 +68,24 @@ async def test_a_plugin_cannot_redirect_a_client_with_its_token(server):
     assert "Location" not in (await server.call("read", "rooms/fail/redirect")).headers
 
 
+async def test_a_public_path_redirects_only_requests_without_a_token(server):
+    assert (await server.call("read", "rooms/open/redirect", token="")).headers["Location"] == "/elsewhere"
+    await server.call("update", "auth/token/roles/remote", {"token_bound_cidrs": "192.0.2.0/24"})
+    valid_elsewhere = await server.token(["default"], at="auth/token/create/remote")
+    try:
+        assert "Location" not in (await server.call("read", "rooms/open/redirect", token=valid_elsewhere)).headers
+    finally:
+        await server.call("update", "auth/token/revoke", {"token": valid_elsewhere})
+
+
+@pytest.mark.parametrize(("data", "wrap_ttl"), [({"wrap": "1"}, None), ({}, 60)], ids=["by the plugin", "on request"])
+async def test_a_wrapped_response_does_not_redirect_the_client_that_unwraps_it(server, data, wrap_ttl):
+    wrapped = await server.call("read", "rooms/open/redirect", data, token="", wrap_ttl=wrap_ttl)
+    response = await server.call("update", "sys/wrapping/unwrap", {"token": wrapped.wrap_info.token})
+    assert response.body == b"moved"
+    assert "Location" not in response.headers
+
+
 async def test_a_page_of_a_plugin_does_not_share_the_origin_of_the_ui(server):
     policy = (await server.call("read", "rooms/plan")).headers["Content-Security-Policy"]
     assert policy.startswith("sandbox")

@@ -88,6 +88,7 @@ func (e *engine) paths() []*framework.Path {
 		fail,
 		read("master", "Show the master key, for which sudo is needed.", answer("key", "master")),
 		read("open/door", "Open to everybody.", answer("open", true)),
+		read("open/redirect", "Redirect a client, also one without a token.", redirect),
 		read("plan", "A plan of the house, as a file.", plan),
 		read("parcel", "Get something that only the last recipient may see.", parcel),
 		read("server", "Show what the server tells its plugins.", e.server),
@@ -297,8 +298,22 @@ func parcel(context.Context, *logical.Request, *framework.FieldData) (*logical.R
 	}, nil
 }
 
+// redirect asks for response wrapping if the request has the parameter "wrap".
+func redirect(_ context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
+	response := &logical.Response{
+		Headers: map[string][]string{"Location": {"/elsewhere"}},
+		Data: map[string]any{
+			logical.HTTPContentType: "text/plain", logical.HTTPRawBody: []byte("moved"), logical.HTTPStatusCode: 307,
+		},
+	}
+	if req.Data["wrap"] != nil {
+		response.WrapInfo = &wrapping.ResponseWrapInfo{TTL: time.Minute}
+	}
+	return response, nil
+}
+
 // fail ends a request in one of the ways in which real plugins do.
-func fail(ctx context.Context, _ *logical.Request, data *framework.FieldData) (*logical.Response, error) {
+func fail(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
 	switch how := data.Get("how").(string); how {
 	case "answer":
 		return logical.ErrorResponse("this is the caller's fault"), nil
@@ -315,10 +330,7 @@ func fail(ctx context.Context, _ *logical.Request, data *framework.FieldData) (*
 	case "auth":
 		return &logical.Response{Auth: &logical.Auth{Policies: []string{"admin"}}}, nil
 	case "redirect":
-		return &logical.Response{
-			Headers: map[string][]string{"Location": {"http://127.0.0.1:1/"}},
-			Data:    map[string]any{logical.HTTPStatusCode: 307, logical.HTTPContentType: "text/plain"},
-		}, nil
+		return redirect(ctx, req, data)
 	case "exit":
 		os.Exit(3)
 	case "hang":
