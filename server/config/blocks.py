@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Container, Iterator
 from dataclasses import replace
 from typing import Any
@@ -94,10 +95,14 @@ class BlockReader:
         try:
             values[name] = kind.parse(value)
         except ValueError as error:
-            if item.key in known.ONCE_IGNORED:
-                self.notices.append(("warn", at(self.source, item.line, f"{item.key} is ignored: {error}")))
-            else:
+            if item.key not in known.ONCE_IGNORED:
                 self.problem(item.line, f"{item.key}: {error}")
+                return
+            effect = "ignored"
+            if (restrictive := known.ONCE_IGNORED[item.key]) is not None:
+                values[name] = kind.parse(restrictive)
+                effect = f"treated as {json.dumps(restrictive)}"
+            self.notices.append(("warn", at(self.source, item.line, f"{item.key} is {effect}: {error}")))
 
     def unknown(
         self, item: Item, where: str, ignored: known.Known, names: list[str], protective: Container[str] = ()

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias
 
+from ...framework.hcl import Value
+
 Level: TypeAlias = Literal["debug", "warn", "error"]
 Known: TypeAlias = "dict[str, tuple[Level, str]]"
 
@@ -100,10 +102,15 @@ TELEMETRY: Final = _known(
     },
 )
 
-ONCE_IGNORED: Final = frozenset({
-    "cache_static_secrets", "disable_caching_dynamic_secrets", "disable_replication_status_endpoints",
-    "enable_unauthenticated_access", "max_json_token", "max_token_header_size", "plugin_file_permissions",
-    "plugin_file_uid", "static_secret_token_capability_refresh_behavior",
-    "static_secret_token_capability_refresh_interval", "tls_key_exchange_preferences",
-})  # fmt: skip
-"""Directives that a release ignored. It started with any value for them, so an invalid one is only a warning."""
+ONCE_IGNORED: Final[dict[str, Value | None]] = {
+    **dict.fromkeys((
+        "cache_static_secrets", "max_json_token", "max_token_header_size", "plugin_file_permissions", "plugin_file_uid",
+        "static_secret_token_capability_refresh_interval", "tls_key_exchange_preferences",
+    )),
+    "disable_caching_dynamic_secrets": True,
+    "disable_replication_status_endpoints": True,
+    "enable_unauthenticated_access": [],
+    "static_secret_token_capability_refresh_behavior": "pessimistic",
+}  # fmt: skip
+"""Directives that a release ignored. It started with any value for them, so an invalid one is only a warning. If the
+default is the permissive choice, the restrictive value given here is used instead."""

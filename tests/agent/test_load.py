@@ -172,3 +172,15 @@ def test_files_with_a_byte_order_mark_and_windows_line_ends_are_read(tmp_path: P
     text = "\ufeff" + FORMS["labels.hcl"].replace("\n", "\r\n")
     (tmp_path / "agent.hcl").write_text(text, newline="")
     assert load([str(tmp_path / "agent.hcl")]).auto_auth is not None
+
+
+def test_an_invalid_cache_setting_gets_the_restrictive_value(tmp_path: Path) -> None:
+    file = tmp_path / "agent.hcl"
+    file.write_text("""
+        cache {
+          disable_caching_dynamic_secrets = "ture"
+          static_secret_token_capability_refresh_behavior = "pesimistic"
+        }
+        listener "tcp" { tls_disable = true }""")
+    cache = load([str(file)]).cache
+    assert (cache.disable_caching_dynamic_secrets, cache.static_secret_behavior) == (True, "pessimistic")

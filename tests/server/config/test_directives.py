@@ -200,6 +200,19 @@ def test_an_invalid_value_is_a_warning_if_a_release_ignored_the_directive():
     assert (level, text) == ("warn", "f:2: max_json_token is ignored: cannot parse 'many' as int")
 
 
+@pytest.mark.parametrize("value", ["false", "{}", "[[]]"])
+def test_an_invalid_value_does_not_open_generate_root_and_rekey(value):
+    values = decode(f"enable_unauthenticated_access = {value}", "f")
+    assert values["enable_unauthenticated_access"] == ()
+    ((level, text),) = values["notices"]
+    assert (level, text.partition(": expected")[0]) == ("warn", "f:1: enable_unauthenticated_access is treated as []")
+
+
+def test_an_invalid_value_does_not_switch_a_restriction_off():
+    (listener,) = decode('listener "tcp" {\n disable_replication_status_endpoints = "ture"\n}', "f")["listeners"]
+    assert listener.disable_replication_status_endpoints
+
+
 def test_a_directive_that_is_refused_can_be_switched_off():
     assert decode('listener "tcp" {\n chroot_namespace = ""\n}', "f")["listeners"]
 
