@@ -21,6 +21,8 @@ from .servers import Data, Mount, NotCopied, RestrictionLost, Servers, differs
 _LOCKOUT = "user_lockout_"
 _COMMENT = re.compile(r"^\s*(#|//).*", re.MULTILINE)
 _CONTROL_GROUP = re.compile(r'\bcontrol_group"?\s*[={:]')
+_CONSTRAINT = re.compile(r'"deny"|\b(control_group|(allowed|denied|required)_parameters|m(in|ax)_wrapping_ttl)\b')
+"""Matches the parts of a rule that also limit what other policies of a token allow."""
 
 
 async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
@@ -142,8 +144,8 @@ async def _copy_policy(servers: Servers, path: str) -> None:
             servers.report(path, "it allows more than before, without control_group")
         await servers.put(path, policy, hidden=cas)
     except (RestrictionLost, Refused):
-        # Leaving the policy out would widen access too, for those whose other policies allow what it denies.
-        if '"deny"' in rules and not servers.allow_lost_restrictions:
+        # Leaving the policy out would widen access too, for those whose other policies allow what it restricts.
+        if _CONSTRAINT.search(rules) and not servers.allow_lost_restrictions:
             servers.missing_denials.append(f"{servers.namespace}{path}")
         raise
 

@@ -100,7 +100,7 @@ class Servers:
         self.missing_rules: list[str] = []
         """Paths of rules for second factors that could not be copied. Without them, no auth methods are copied."""
         self.missing_denials: list[str] = []
-        """Paths of policies with deny rules that could not be copied. Without them, no auth methods are copied."""
+        """Paths of restricting policies that could not be copied. Without them, no auth methods are copied."""
         self._description: Description | None = None
         self.known: Description | None = None  # what the new server has, once its mounts are there
         self._storage: tuple[str, bool] | None = None

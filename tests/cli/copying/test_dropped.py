@@ -28,7 +28,6 @@ APPROVAL = """control_group = {
 }"""
 RESTRICTED = {
     "sys/policies/acl/visit": ("expiration", {"policy": READ % ("a", ""), "ttl": "1h"}),
-    "sys/policies/acl/approved": ("control_group", {"policy": READ % ("a", APPROVAL)}),
     "sys/policies/acl/team": (
         "allow_slashes_in_identity_templates",
         {"policy": READ % ("{{identity.entity.name}}", ""), "allow_slashes_in_identity_templates": False},
@@ -71,7 +70,17 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         assert "copying transit/keys/app makes it exportable" in second.err
         assert not opened(new.read("transit/keys/app"))["exportable"]
 
+        # And without this one, they would need no approval for what their other policy allows.
+        old.delete("sys/policies/acl/banned")
+        old.write("sys/policies/acl/approved", {"policy": READ % ("a", APPROVAL)})
+        third = copy()
+        assert "acl/approved: it would allow more on the new server, which does not keep control_group." in third.err
+        assert "auth/approle: its logins could gain access without sys/policies/acl/approved" in third.err
+        assert new.read("sys/policies/acl/approved") is None
+        assert new.read("auth/approle/role/web") is None
+
         forced = copy("-allow-lost-restrictions")
+        assert "sys/policies/acl/approved: it allows more than before, without control_group\n" in forced.err
         for path, (field, _) in RESTRICTED.items():
             assert f"{path}: it allows more than before, without {field}\n" in forced.err
             assert new.read(path)
