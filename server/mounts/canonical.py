@@ -82,11 +82,15 @@ async def resolve(router: Router, view: View, op: str, path: str) -> ResolvedPat
 
 async def resolve_lease_path(router: Router, view: View, path: str) -> str:
     """Return the canonical form of a path that may have issued leases."""
+    if len(path) > _MAX_ENCODED_PATH_BYTES:  # see ``resolve_any``
+        return path
     return (await resolve(router, view, _issuing_operation(router, path), path)).path
 
 
 async def resolve_any(router: Router, view: View, path: str) -> ResolvedPath:
     """Like ``resolve``, for the first operation that ``path`` supports. A path that ends in a slash is listed."""
+    if len(path) > _MAX_ENCODED_PATH_BYTES:  # it comes from a body, and matching it would block other requests
+        return ResolvedPath(path, problem=InvalidRequest("the path is too long"))
     for op in ("list",) if path.endswith("/") else ("read", "update", "delete"):
         if (resolved := await resolve(router, view, op, path)).route is not None:
             break

@@ -8,12 +8,15 @@ from typing import Any, Final, NoReturn
 from ...framework import Response
 from ...framework.errors import CaveauError, MultipleErrors, PermissionDenied
 from ...framework.routes import Route
+from ...framework.slices import Slices
 from ...framework.storage import ReadView
 from ...framework.wire import INT
 from ...storage.store import Transaction
+from ..mounts.canonical import resolve_any
 from ..mounts.layout import visits
 from ..namespaces.tenant import Tenant
 from ..policy import Decision
+from ..policy.templating import fill_filter_path
 from ..requests.control_group import NeedsApproval
 from ..requests.request import CoreRequest, Incoming
 from ..requests.wrapping import refusal
@@ -81,7 +84,9 @@ def authorize_without_body(req: CoreRequest, route: Route) -> None:
 def _refuse(req: CoreRequest, decision: Decision) -> NoReturn:
     if req.incoming.outcome.audit is not None:
         req.incoming.outcome.audit.found(req, decision)
-    raise PermissionDenied(DENIED, explanation(req.tenant, req.caller, req.permissions, req.op, req.acl_path, decision))
+    # The canonical path would reveal that there is a mount, and which names it normalizes.
+    path = req.tenant.below(req.caller, req.incoming.requested_path)
+    raise PermissionDenied(DENIED, explanation(req.tenant, req.caller, req.permissions, req.op, path, decision))
 
 
 async def error_without_route(
@@ -100,13 +105,28 @@ async def error_without_route(
     return PermissionDenied(DENIED, explanation(tenant, token, acl, incoming.op, path, decision))
 
 
-def filter_keys(req: CoreRequest, filter_path: str, response: Response) -> None:
+async def filter_keys(req: CoreRequest, filter_path: str, response: Response) -> None:
     """Remove entries from a list that the policy's filter does not allow the caller to see."""
     data = response.data
     if not isinstance(data, Mapping) or "keys" not in data:
         return
-    hidden = frozenset(data["keys"]).difference(req.permissions.visible(filter_path, req.acl_path, data["keys"]))
+    visible, slices = list[str](), Slices()
+    for key in req.permissions.visible(filter_path, req.acl_path, data["keys"]):
+        await slices.next()
+        if not await _denied_in_another_spelling(req, fill_filter_path(filter_path, req.acl_path, key)):
+            visible.append(key)
+    hidden = frozenset(data["keys"]).difference(visible)
     response.data = {field: _without(hidden, value) for field, value in data.items()}
+
+
+async def _denied_in_another_spelling(req: CoreRequest, acl_path: str) -> bool:
+    """Return whether a rule for another spelling of a listed name keeps the caller from reading or listing it."""
+    namespace = req.tenant.below(req.caller, "")
+    resolved = await resolve_any(req.tenant.router, req.root, acl_path.removeprefix(namespace))
+    if not resolved.names or not acl_path.startswith(namespace):
+        return False
+    needed = "list" if acl_path.endswith("/") else "read"
+    return needed not in req.permissions.capabilities(namespace + resolved.path, resolved.names)
 
 
 def _without(names: frozenset[str], value: Any) -> Any:

@@ -255,14 +255,16 @@ class Pipeline:
         if response.lease is not None:
             await self._issue_lease(req, call, response.lease, response)
         if decision is not None and decision.filter_path:
-            filter_keys(req, decision.filter_path, response)
+            await filter_keys(req, decision.filter_path, response)
         if warnings and (answer is not None or req.op != "delete"):
             response.warnings = [*warnings, *response.warnings]
         if (incoming.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
             if not self._namespaces.active:
                 raise NeedsLeader
             ttl = lesser(incoming.wrap_ttl or 0, response.wrap_ttl)
-            return await wrap(call.tenant, view, response, incoming.requested_path, ttl, incoming.id)
+            # A public route counts no use of a token, and anyone can get a wrapping token from such a route.
+            public = not (call.needs_token or response.auth) and (req.token is None or bool(req.token.num_uses))
+            return await wrap(call.tenant, view, response, incoming.requested_path, ttl, incoming.id, public=public)
         return response
 
     async def _spend(self, tenant: Tenant, incoming: Incoming) -> TokenEntry | None:

@@ -40,8 +40,12 @@ class RespelledRules:
     def _index(self, op: str, path: str, names: Sequence[PathName], directory: str) -> PathRules[Grant]:
         """Index the rules that can match a path in ``directory``, the part of ``path`` before its first name."""
 
+        def spelled(text: str, grant: Grant, *, is_prefix: bool) -> str:
+            canonical = respell(text, path, names, is_prefix=is_prefix)
+            return text if canonical == text or _changes_template_value(text, canonical, grant) else canonical
+
         def exact(text: str, grant: Grant) -> str:
-            canonical = respell(text, path, names, is_prefix=False)
+            canonical = spelled(text, grant, is_prefix=False)
             if not text.endswith("/"):
                 return canonical
             if op in ("list", "scan"):
@@ -58,13 +62,13 @@ class RespelledRules:
                 literal[key] = _merged(literal.get(key), grant)
         for text, grant in self._rules.prefixes.items():
             if text.startswith(directory) or directory.startswith(text):
-                key = respell(text, path, names, is_prefix=True), True
+                key = spelled(text, grant, is_prefix=True), True
                 literal[key] = _merged(literal.get(key), grant)
         wild: dict[str, Grant] = {}
         for text, grant in self._rules.wild.items():
             if may_reach(text, directory):
-                rule = respell(text[:-1], path, names, is_prefix=True) + "*" if text[-1] == "*" else exact(text, grant)
-                if _wildcards(rule) != _wildcards(text):  # Unicode normalization must not turn a name into a pattern
+                rule = spelled(text[:-1], grant, is_prefix=True) + "*" if text[-1] == "*" else exact(text, grant)
+                if _wildcards(rule) != _wildcards(text):  # normalization must not turn a name into a pattern
                     rule = text
                 wild[rule] = _merged(wild.get(rule), grant)
         return PathRules(wild, literal)
@@ -74,5 +78,20 @@ def _merged(first: Grant | None, second: Grant) -> Grant:
     return second if first is None else grant_for(first.path, first.rules + second.rules)
 
 
-def _wildcards(rule: str) -> tuple[int, int]:
-    return rule.count("+"), rule.count("*")
+def _changes_template_value(text: str, canonical: str, grant: Grant) -> bool:
+    """Return whether a rule with an identity template would grant access to a name other than the template's value.
+
+    Users may choose these values. "admin " must not become "admin", and an empty value must not turn
+    "sys/mounts/{{...}}/*" into "sys/mounts/*". Only the letter case and a trailing slash of the rule itself may change.
+    """
+    templates = [rule.path for _, rule in grant.rules if "{{" in rule.path]
+    if not templates or not grant.grants_anything():
+        return False
+    if all(template.endswith("/") for template in templates):
+        text, canonical = text.removesuffix("/"), canonical.removesuffix("/")
+    return canonical.lower() != text.lower()
+
+
+def _wildcards(rule: str) -> tuple[int, int, bool]:
+    """Describe the wildcards of a rule. Trimming can make one out of a literal character, as in "+ " or "*/"."""
+    return rule.count("+"), rule.removesuffix("*").split("/").count("+"), rule.endswith("*")

@@ -46,7 +46,7 @@ async def admit(
     if not verdict.admitted:
         if not quotas.config.audit_logging:
             incoming.outcome.audit = None
-        error = RateLimited(f'request path "{incoming.path}": rate limit quota exceeded')
+        error = RateLimited(f'request path "{incoming.requested_path}": rate limit quota exceeded')
         error.response = None if mount is None else mount.engine.refusal(path, error)
         raise error
 

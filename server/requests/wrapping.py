@@ -35,6 +35,7 @@ ABOUT_ONE = PICK_UPS | {"sys/wrapping/lookup"}
 WRAPPING_POLICY = "response-wrapping"
 CONTROL_POLICY = "control-group"
 """Policy of tokens that represent a request waiting for approvals, not a response."""
+_MAX_PUBLIC_BYTES = 16 << 10
 _UNUSABLE = "error validating wrapping token: "
 _RESPONSE, _ABOUT = "response", "wrapinfo"
 _INVALID = "wrapping token is not valid or does not exist"
@@ -72,14 +73,19 @@ def has_content(response: Response) -> bool:
     return not is_empty(response)
 
 
-async def wrap(tenant: Tenant, view: View, response: Response, path: str, ttl: float, request_id: str) -> Response:
-    """Store ``response``, and return the one with its wrapping token. Raises InvalidRequest for a stream."""
+async def wrap(
+    tenant: Tenant, view: View, response: Response, path: str, ttl: float, request_id: str, *, public: bool = False
+) -> Response:
+    """Store ``response``, and return the one with its wrapping token. Raises InvalidRequest for a stream, and for a
+    large ``public`` response, with which a caller who has not logged in could fill the store."""
     if response.stream is not None:
         raise InvalidRequest("this response is a stream and cannot be wrapped: send the request without a wrapping TTL")
     accessor = response.auth["accessor"] if response.auth else response.accessor
     is_raw = response.body is not None or response.bare
-    text = jsontext.dumps(envelope(_as_data(response) if is_raw else response, request_id)).decode()
-    kept = Wrapped(text, path, tenant.clock.time(), max(1, int(ttl)), accessor, is_raw)
+    text = jsontext.dumps(envelope(_as_data(response) if is_raw else response, request_id))
+    if public and len(text) > _MAX_PUBLIC_BYTES:
+        raise InvalidRequest("this response is too large to wrap without a login: request it without a wrapping TTL")
+    kept = Wrapped(text.decode(), path, tenant.clock.time(), max(1, int(ttl)), accessor, is_raw)
     return await _keep(tenant, view, kept, tenant.namespace.token_id)
 
 

@@ -278,3 +278,88 @@ async def test_a_stored_name_with_a_dot_segment_can_be_read_and_deleted(server, 
     await server.call("delete", "sys/policies/acl/a/./b")
     with pytest.raises(NotFound):
         await server.call("read", "sys/policies/acl/a/./b")
+
+
+TEAM = "{{identity.entity.metadata.team}}"
+
+
+async def member_of(server, team, **rules):
+    """Log in as a user whose entity has this value for ``TEAM``. See ``token_with`` for ``rules``."""
+    await token_with(server, **rules)
+    await server.call("update", "auth/userpass/users/ann", {"policies": "test"})
+    auth = (await log_in(server)).auth
+    await server.call("update", f"identity/entity/id/{auth['entity_id']}", {"metadata": {"team": team}})
+    return auth["client_token"]
+
+
+@pytest.mark.parametrize(
+    ("rule", "team", "op", "path"),
+    [
+        (f"sys/policies/acl/{TEAM}", "+ ", "update", "sys/policies/acl/admin"),
+        (f"sys/policies/acl/{TEAM}", "admin ", "update", "sys/policies/acl/admin"),
+        (f"sys/policies/acl/{TEAM}", "admin/", "delete", "sys/policies/acl/admin"),
+        (f"sys/policies/acl/{TEAM}-*", " ops", "update", "sys/policies/acl/ops-admin"),
+        (f"sys/mounts/{TEAM}/*", "", "delete", "sys/mounts/kv-v2"),
+        (f"sys/+/{TEAM}/*", "/", "delete", "sys/mounts/kv-v2"),
+        (f"sys/+/{TEAM}", "*/", "delete", "sys/mounts/kv-v2"),
+        ("sys/policies/acl/+ ", "", "update", "sys/policies/acl/admin"),
+        ("sys/+/*/", "", "delete", "sys/mounts/kv-v2"),
+    ],
+)
+async def test_normalizing_a_rule_adds_no_wildcard_and_changes_no_template_value(server, rule, team, op, path):
+    token = await member_of(server, team, update_delete=[rule])
+    with pytest.raises(PermissionDenied):
+        await server.call(op, path, {"policy": "# replaced"}, token)
+
+
+async def test_a_rule_with_a_template_applies_in_any_letter_case_and_with_its_own_trailing_slash(server):
+    await server.call("update", "sys/mounts/Ops", {"type": "kv"})
+    token = await member_of(server, "Ops", update=[f"sys/policies/acl/{TEAM}-*"], read=[f"sys/mounts/{TEAM}/"])
+    await server.call("update", "sys/policies/acl/ops-app", {"policy": "# x"}, token)
+    assert (await server.call("read", "sys/mounts/Ops/", token=token)).data["type"] == "kv"
+
+
+async def test_a_deny_rule_with_a_template_applies_in_any_spelling(server):
+    token = await member_of(server, "ops ", update=["sys/policies/acl/*"], deny=[f"sys/policies/acl/{TEAM}"])
+    with pytest.raises(PermissionDenied):
+        await server.call("update", "sys/policies/acl/ops", {"policy": "# x"}, token)
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+@pytest.mark.parametrize(("end", "capability"), [("", "read"), ("/", "list")])
+async def test_a_list_filter_hides_a_name_that_is_denied_in_another_spelling(server, namespace, end, capability):
+    await server.call("update", "sys/namespaces/team")
+    for name in ("admin", "app"):
+        await server.call("update", f"{namespace}sys/policies/acl/{name}", {"policy": "# x"})
+    directory = f"{namespace}sys/policies/acl"
+    await server.policy(
+        "filtered",
+        f"""
+        path "{namespace}sys/policies/detailed/acl" {{
+          capabilities = ["list"]
+          list_scan_response_keys_filter_path = "{directory}/{{{{ .key }}}}{end}"
+        }}
+        path "{directory}/a*" {{ capabilities = ["{capability}"] }}
+        path "{directory}/Admin{end}" {{ capabilities = ["deny"] }}
+        """,
+    )
+    token = await server.token(["filtered"])
+    listed = (await server.call("list", f"{namespace}sys/policies/detailed/acl", token=token)).data
+    assert listed["keys"] == list(listed["key_info"]) == ["app"]
+
+
+async def test_a_rate_limit_error_does_not_reveal_a_mount_by_normalizing_a_name(server):
+    await server.call("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"})
+    await server.call("read", "auth/userpass/users/ANN")
+    with pytest.raises(RateLimited, match="users/ANN"):
+        await server.call("read", "auth/userpass/users/ANN", token="")
+
+
+async def test_a_path_in_a_body_that_no_request_could_have_is_not_matched_against_routes(server, monkeypatch):
+    path, matched = "auth/userpass/users/" + "a." * 20_000, []
+    monkeypatch.setattr(type(server.tenant.router.get("auth/userpass/").engine), "match", matched.append)
+    token = await server.token(["default"])
+    assert (await server.call("update", "sys/capabilities-self", {"paths": [path]}, token)).data[path] == ["deny"]
+    with pytest.raises(InvalidRequest, match="invalid lease"):
+        await server.call("update", "sys/leases/lookup", {"lease_id": f"{path}/id"}, token)
+    assert not matched

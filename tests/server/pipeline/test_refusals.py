@@ -42,6 +42,13 @@ async def test_those_who_may_not_read_their_policies_learn_nothing(server):
     assert await refusal(server, rules, "read", "kv-v2/none", no_default_policy=True) == []
 
 
+async def test_a_refusal_does_not_reveal_a_mount_by_normalizing_a_name(server):
+    await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    for path in ("auth/userpass/users/ANN", "auth/nothing/users/ANN"):
+        (hint,) = await refusal(server, "# no rules", "read", path)
+        assert f'path "{path}"' in hint
+
+
 async def test_refusals_do_not_tell_what_is_mounted(server):
     for kind in ("transit", "pki"):
         await server.call("update", f"sys/mounts/{kind}", {"type": kind})

@@ -119,3 +119,23 @@ async def test_the_public_status_is_never_wrapped(server):
     """Clients send the header with every request if VAULT_WRAP_TTL is set."""
     for path in ("sys/health", "sys/seal-status", "sys/leader", "sys/init"):
         assert (await server.call("read", path, wrap_ttl=60.0)).wrap_info is None
+
+
+async def test_a_caller_without_a_login_cannot_store_large_responses(server):
+    large = "sys/internal/specs/openapi"
+    wrapping_token = (await server.call("read", "sys/internal/ui/mounts", token="", wrap_ttl=60.0)).wrap_info.token
+    stored = await server.keys_stored()
+    for token in ("", wrapping_token):
+        with pytest.raises(InvalidRequest, match="too large to wrap"):
+            await server.call("read", large, token=token, wrap_ttl=60.0)
+    assert await server.keys_stored() == stored
+    assert (await server.call("read", large, wrap_ttl=60.0)).wrap_info
+
+
+async def test_large_logins_and_large_responses_to_single_use_tokens_are_wrapped(server):
+    policies = [f"{index:0100}" for index in range(200)]
+    await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    await server.call("update", "auth/userpass/users/ann", {"password": "pw", "policies": policies})
+    assert (await server.call("update", "auth/userpass/login/ann", {"password": "pw"}, "", wrap_ttl=60.0)).wrap_info
+    token = await server.token(num_uses=1)
+    assert (await server.call("read", "auth/userpass/users/ann", token=token, wrap_ttl=60.0)).wrap_info
