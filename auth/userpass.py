@@ -52,6 +52,7 @@ class NewPassword(Password):
 
 class OwnPassword(Password):
     new_password: Annotated[str, Field("The new password.", sensitive=True)] = ""
+    keep_sessions: Annotated[bool, Field("Do not revoke the user's other sessions.")] = False
 
 
 class UserParams(NewPassword, TokenParams, old=("bound_cidrs", "max_ttl", "policies", "ttl")):
@@ -115,11 +116,16 @@ class Userpass(Engine):
     @update("users/{username}/change-password", login="username")
     async def change_password(self, req: Request, p: OwnPassword) -> None:
         """Change the password of a user, for users themselves: this needs the present one, and a wrong one counts as a
-        failed login."""
+        failed login.
+
+        The user's other sessions are revoked, unless keep_sessions is set.
+        """
         user = await self._verified(req, p, "the present password is wrong")
         if user.must_change and _typed(p.new_password) == _typed(p.password):
             raise InvalidRequest("this is the password that has to be changed: choose another one")
         self._put(req, p, await _with_password(user, NewPassword(username=p.username, password=p.new_password)))
+        if not p.keep_sessions and self.context.system is not None:
+            await self.context.system.revoke_other_sessions(req, p.username)
 
     @update("users/{username}/policies")
     async def write_policies(self, req: Request, p: PolicyParams) -> None:

@@ -122,6 +122,10 @@ class System(Protocol):
         """Forget the failed logins of a new user, from when there was no such user. This happens when the transaction
         of ``storage`` is committed."""
 
+    async def revoke_other_sessions(self, req: Request, name: str) -> None:
+        """Revoke the sessions of the user with this alias name, except the caller's, in the transaction of ``req``.
+        Call this only if the caller has proved that it knows the user's password."""
+
     def intend(self, kind: str, details: Mapping[str, Any]) -> AbstractAsyncContextManager[Intent]:
         """Like ``Request.intend``, for work outside the store that no request has started:
 

@@ -5,11 +5,23 @@ from __future__ import annotations
 from .aliases import AliasRoutes
 from .entities import EntityRoutes
 from .groups import GroupRoutes
+from .lost_phone import LostPhoneRoutes
 from .merge import MergeRoutes
 from .mfa.enforcements import EnforcementRoutes
 from .mfa.methods import MethodRoutes
 from .oidc import OidcRoutes
+from .sessions import SessionRoutes
 
 
-class IdentityEngine(AliasRoutes, EnforcementRoutes, EntityRoutes, GroupRoutes, MergeRoutes, MethodRoutes, OidcRoutes):
+class IdentityEngine(
+    AliasRoutes,
+    EnforcementRoutes,
+    EntityRoutes,
+    GroupRoutes,
+    LostPhoneRoutes,
+    MergeRoutes,
+    MethodRoutes,
+    OidcRoutes,
+    SessionRoutes,
+):
     help = "The owners of tokens: entities, the aliases with which they log in, and their groups."

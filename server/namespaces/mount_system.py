@@ -10,7 +10,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ...framework import Engine, Intent, Lease, Response, View
+from ...framework import Engine, Intent, Lease, Request, Response, View
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client, WrapInfo
@@ -21,6 +21,7 @@ from ...storage.store import Transaction
 from ...storage.transaction import on_commit
 from ..leases.lease import EXTERNAL_SECONDS
 from ..policy.templating import render
+from ..requests.request import CoreRequest
 from ..requests.wrapping import wrap
 from . import scheduled_work
 
@@ -149,6 +150,12 @@ class MountSystem:
     def user_created(self, storage: View, name: str) -> None:
         if (mount := self.tenant.router.get(self.point)) is not None:
             self.tenant.core.lockout.created(_whole(storage), mount, name)
+
+    async def revoke_other_sessions(self, req: Request, name: str) -> None:
+        from ..identity.sessions import revoke_after_password_change  # a sealed server does not load the routes
+
+        assert isinstance(req, CoreRequest)
+        await revoke_after_password_change(req, name)
 
     @contextlib.asynccontextmanager
     async def intend(self, kind: str, details: Mapping[str, Any]) -> AsyncIterator[Intent]:

@@ -38,6 +38,7 @@ from ..mounts.layout import Namespace, cubbyholes, prefix_of
 from . import adopted
 from .accessors import KEY_SIZE, Accessors, is_random
 from .adopted import LONGEST_ID
+from .entity_index import EntityIndex
 from .entry import ROOT_PATH, ROOT_POLICY, TokenEntry, key_of_lease, lease_id
 from .token_trees import DisabledMounts, TokenTrees
 
@@ -92,6 +93,7 @@ class TokenStore:
         self._root_creations = metrics.counter("token.create_root")
         self._decoded = Memo(TokenEntry.load)
         self.on_revoke: list[Cleanup] = []
+        self.by_entity = EntityIndex()
         self.trees = TokenTrees(self)
         self.disabled = DisabledMounts()
 
@@ -205,6 +207,7 @@ class TokenStore:
     def _add(self, view: View, entry: TokenEntry, prefix: str, lease: bytes = b"") -> None:
         """Store a new token. ``lease`` is the record of its lease."""
         view.put(_place(prefix, "id") + entry.key, entry.dump(), new=True)
+        self.by_entity.add(view, entry)
         if entry.parent:
             view.put(self.children(entry.parent) + entry.key, b"", new=True)
         if entry.expire_time:
@@ -247,6 +250,7 @@ class TokenStore:
     def remove(self, view: View, entry: TokenEntry) -> None:
         """Delete what is stored of one token; its children and what its text opens are left."""
         view.delete(_at("id", entry.key))
+        self.by_entity.remove(view, entry)
         if is_random(entry.accessor):
             view.delete(_at("accessor", entry.accessor))
         if entry.parent:

@@ -128,6 +128,11 @@ class LoginMfa:
             del self._pending[next(iter(self._pending))]
         self._pending[pending.id] = pending
 
+    def discard(self, entity_ids: set[str]) -> None:
+        """Discard the pending logins of these entities."""
+        for id_ in [id_ for id_, pending in self._pending.items() if pending.entity_id in entity_ids]:
+            del self._pending[id_]
+
     def validate(self, req: CoreRequest, request_id: str, credentials: Credentials) -> Response:
         """Complete a pending login, after the commit of ``req``. Raises InvalidRequest if there is none."""
         pending = self._pending.get(request_id)

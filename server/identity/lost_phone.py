@@ -1,0 +1,52 @@
+"""``identity/entity/id/ID/lost-phone``: removes a user's authenticator and revokes their sessions."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from ...framework import Engine, update
+from ..requests.further import FurtherRequests
+from ..requests.request import CoreRequest
+from .records import Entity
+from .sessions import EntityId, entity_by_id, other_sessions, revoke_as_caller
+
+_TOTP: Final = "identity/mfa/method/totp"
+
+
+class LostPhoneRoutes(Engine):
+    @update("entity/id/{id}/lost-phone")
+    async def reset_lost_phone(self, req: CoreRequest, p: EntityId) -> dict[str, Any]:
+        """Delete all TOTP keys of an entity, and revoke its sessions except the caller's.
+
+        If a login enforcement requires a code even from users without a key, the response contains a new key. The
+        caller must also be allowed to use admin-destroy, admin-generate for a new key, and auth/token/revoke-accessor.
+        """
+        entity, subrequests = await entity_by_id(req, p.id), FurtherRequests(req)
+        methods = [
+            method.id
+            for _, store in req.tenant.namespaces.mfa.above(req.tenant.namespace)
+            async for _, method in store.methods.items(req.root)
+            if method.kind == "totp"
+        ]
+        sessions = await other_sessions(req, entity)
+        await revoke_as_caller(req, sessions)
+        for method_id in methods:
+            await subrequests.ask("update", f"{_TOTP}/admin-destroy", {"method_id": method_id, "entity_id": entity.id})
+        new_keys = []
+        for method_id in await _required_methods(req, entity, set(methods)):
+            data = {"method_id": method_id, "entity_id": entity.id}
+            new_keys.append((await subrequests.ask("update", f"{_TOTP}/admin-generate", data)).data)
+        return {"new_keys": new_keys, "revoked_sessions": len(sessions)}
+
+
+async def _required_methods(req: CoreRequest, entity: Entity, totp_methods: set[str]) -> list[str]:
+    """Return the IDs of the TOTP methods without which an entity, whose keys were deleted, could not log in."""
+    tenant = req.tenant
+    profile = await tenant.identity.profile(req.root, entity.id)
+    required = list[str]()
+    for mount in [mount for mount in tenant.router if entity.alias_on(mount.entry.accessor)]:
+        for enforcement in await tenant.namespaces.mfa.needed(req.root, tenant.namespace, mount, profile):
+            methods = enforcement.mfa_method_ids
+            if totp_methods.issuperset(methods) and set(required).isdisjoint(methods):
+                required += methods[:1]
+    return required

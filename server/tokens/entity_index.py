@@ -1,0 +1,71 @@
+"""The index of service tokens by entity: ``sys/token/entity/<entity id>/<token key>`` in each namespace.
+
+Earlier releases issue tokens without an entry in this index, and do not delete the entry when they revoke a token.
+Either can happen whenever such a release is the active node. Each active node therefore scans the tokens of a namespace
+once, when the index is first used there, and readers ignore entries whose token no longer exists.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+
+from ...framework.slices import Slices
+from ...framework.storage import ReadView, View
+from ..mounts.layout import prefix_of
+from .entry import TokenEntry
+
+_PAGE_SIZE = 500
+
+
+class EntityIndex:
+    """Finds the keys of an entity's tokens. Only the active node may read it, because only that node knows that no
+    earlier release has issued tokens since the scan."""
+
+    def __init__(self) -> None:
+        self._unindexed: dict[str, dict[str, list[str]]] = {}  # token keys, by namespace prefix and entity id
+        self._scanning = asyncio.Lock()
+
+    def add(self, view: View, token: TokenEntry) -> None:
+        if token.entity_id:
+            view.put(_index_key(token), b"", new=True)
+
+    def remove(self, view: View, token: TokenEntry) -> None:
+        if token.entity_id:
+            view.delete(_index_key(token))
+
+    async def keys(self, store: ReadView, view: ReadView, prefix: str, entity_ids: Iterable[str]) -> list[str]:
+        """Return the keys of the tokens of these entities in the namespace with this ``prefix``. Some of the tokens may
+        no longer exist. If ``view`` is a transaction, it conflicts with a concurrent login of one of the entities."""
+        if prefix not in self._unindexed:
+            async with self._scanning:
+                if prefix not in self._unindexed:
+                    self._unindexed[prefix] = await _scan(store, prefix)
+        keys = list[str]()
+        for entity_id in entity_ids:
+            keys += await view.list(_folder(prefix, entity_id))
+            keys += self._unindexed[prefix].get(entity_id, ())
+        return list(dict.fromkeys(keys))
+
+
+async def _scan(store: ReadView, prefix: str) -> dict[str, list[str]]:
+    """Return the keys of the tokens that are missing from the index, by entity id."""
+    missing: dict[str, list[str]] = {}
+    folder, after, slices = f"{prefix}sys/token/id/", "", Slices()
+    while keys := await store.list(folder, after, _PAGE_SIZE):
+        for key in keys:
+            if (raw := await store.get(folder + key)) is not None:
+                token = TokenEntry.load(key, raw)
+                if token.entity_id and await store.get(_index_key(token)) is None:
+                    missing.setdefault(token.entity_id, []).append(key)
+            await slices.next()
+        after = keys[-1]
+    return missing
+
+
+def _folder(prefix: str, entity_id: str) -> str:
+    return f"{prefix}sys/token/entity/{entity_id}/"
+
+
+def _index_key(token: TokenEntry) -> str:
+    return _folder(prefix_of(token.key), token.entity_id) + token.key

@@ -1,0 +1,155 @@
+"""Sessions are found by entity: listing, revoking, password changes and "Lost phone"."""
+
+from __future__ import annotations
+
+import pytest
+from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.identity import sessions
+from caveau.tests.server.harness import Server
+from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
+
+OWN = allow("identity/self/sessions", "identity/self/sessions/revoke", "auth/token/create")
+EARLIER_UI = """
+path "sys/leases/lookup/auth/userpass/login/{{identity.entity.aliases.ACCESSOR.name}}/" { capabilities = ["list", "sudo"] }
+path "sys/leases/revoke/auth/userpass/login/{{identity.entity.aliases.ACCESSOR.name}}/*" { capabilities = ["update"] }
+"""  # noqa: E501
+TOTP = "identity/mfa/method/totp"
+
+
+@pytest.fixture
+async def server():
+    server = await Server().start()
+    yield server
+    await server.core.stop()
+
+
+async def alive(server, *tokens):
+    return [await server.alive(token) for token in tokens]
+
+
+async def index_keys(server):
+    return await server.keys_stored("namespaces/root/sys/token/entity/")
+
+
+@pytest.mark.parametrize("rules", [OWN, EARLIER_UI])
+async def test_users_list_and_revoke_their_own_sessions(server, rules):
+    await add_user(server, "ann", rules)
+    await add_user(server, "bob", rules)
+    here, phone, laptop, bob = [await log_in(server, name) for name in ("ann", "Ann", "ANN", "bob")]
+    listed = (await server.call("read", "identity/self/sessions", token=here)).data["sessions"]
+    assert len(listed) == 3
+    assert [each["accessor"] for each in listed if each["current"]] == [(await server.lookup(here))["accessor"]]
+
+    revoke = "identity/self/sessions/revoke"
+    with pytest.raises(InvalidRequest, match="no session with this accessor"):
+        await server.call("update", revoke, {"accessor": (await server.lookup(bob))["accessor"]}, here)
+    with pytest.raises(InvalidRequest, match="either accessor or all"):
+        await server.call("update", revoke, {}, here)
+    await server.call("update", revoke, {"accessor": (await server.lookup(phone))["accessor"]}, here)
+    assert await alive(server, here, phone, laptop, bob) == [True, False, True, True]
+    assert (await server.call("update", revoke, {"all": True}, here)).data == {"revoked_sessions": 1}
+    assert await alive(server, here, laptop, bob) == [True, False, True]
+    assert len(await index_keys(server)) == 2
+
+
+async def test_having_an_entity_is_not_enough(server):
+    await add_user(server, "ann")
+    token = await log_in(server, "ann")
+    for op, path in (("read", "identity/self/sessions"), ("update", "identity/self/sessions/revoke")):
+        with pytest.raises(PermissionDenied):
+            await server.call(op, path, token=token)
+    with pytest.raises(InvalidRequest, match="no entity"):
+        await server.call("read", "identity/self/sessions")
+
+
+async def test_child_tokens_belong_to_the_session_of_their_parent(server):
+    await add_user(server, "ann", OWN)
+    here, other = await log_in(server, "ann"), await log_in(server, "ann")
+    child, other_child = await server.token(by=here), await server.token(by=other)
+    assert (await server.call("read", "identity/self/sessions", token=child)).data["total"] == 2
+    await server.call("update", "identity/self/sessions/revoke", {"all": True}, child)
+    assert await alive(server, here, child, other, other_child) == [True, True, False, False]
+
+
+async def test_tokens_of_earlier_releases_and_of_merged_entities_are_found(server):
+    ann, bob = await add_user(server, "ann"), await add_user(server, "bob")
+    tokens = [await log_in(server, "ann"), await log_in(server, "bob")]
+    await server.tenant.store.change(dict.fromkeys(await index_keys(server)))
+    assert not await index_keys(server)
+    await server.seal()
+    await server.unseal()
+    tokens.append(await log_in(server, "bob"))
+    alias = (await server.call("read", f"identity/entity/id/{ann}")).data["aliases"][0]["id"]
+    merge = {"from_entity_ids": [bob], "to_entity_id": ann, "conflicting_alias_ids_to_keep": [alias]}
+    await server.call("update", "identity/entity/merge", merge)
+    await server.call("update", f"identity/entity/id/{ann}/sessions/revoke", {"all": True})
+    assert await alive(server, *tokens) == [False] * 3
+
+
+async def test_more_sessions_than_fit_into_one_transaction(server, monkeypatch):
+    monkeypatch.setattr(sessions, "_BATCH_SIZE", 2)
+    ann = await add_user(server, "ann")
+    tokens = [await log_in(server, "ann") for _ in range(5)]
+    await server.call("update", f"identity/entity/id/{ann}/sessions/revoke", {"all": True})
+    assert await alive(server, *tokens) == [False] * 5
+
+
+async def test_administrators_need_the_permissions_of_the_token_routes(server):
+    ann = await add_user(server, "ann")
+    token, path = await log_in(server, "ann"), f"identity/entity/id/{ann}/sessions"
+    await server.policy("identity", allow("identity/*"))
+    await server.policy("tokens", allow("auth/token/*"))
+    limited, full = await server.token(["identity"]), await server.token(["identity", "tokens"])
+    with pytest.raises(PermissionDenied, match="auth/token/accessors"):
+        await server.call("read", path, token=limited)
+    for operation in (f"{path}/revoke", f"identity/entity/id/{ann}/lost-phone"):
+        with pytest.raises(PermissionDenied, match="auth/token/revoke-accessor"):
+            await server.call("update", operation, {"all": True}, limited)
+    assert (await server.call("read", path, token=full)).data["total"] == 1
+    await server.call("update", f"{path}/revoke", {"all": True}, full)
+    assert not await server.alive(token)
+
+
+@pytest.mark.parametrize("keep", [False, True])
+async def test_changing_the_password_revokes_the_other_sessions(server, keep):
+    await add_user(server, "ann", allow("auth/userpass/users/ann/change-password"))
+    here, other = await log_in(server, "ann"), await log_in(server, "Ann")
+    data = {"password": PASSWORD, "new_password": "another", **({"keep_sessions": True} if keep else {})}
+    await server.call("update", "auth/userpass/users/ann/change-password", data, here)
+    assert await alive(server, here, other) == [True, keep]
+
+
+@pytest.mark.parametrize("path", ["auth/userpass/users/ann", "auth/userpass/users/ann/password"])
+async def test_the_routes_of_vault_revoke_nothing(server, path):
+    await add_user(server, "ann")
+    token = await log_in(server, "ann")
+    await server.call("update", path, {"password": "another"})
+    assert await server.alive(token)
+
+
+@pytest.mark.parametrize("optional", [True, False])
+async def test_lost_phone(server, optional):
+    ann = await add_user(server, "ann")
+    phone = await log_in(server, "ann")
+    method = (await server.call("update", TOTP, {"issuer": "test", "qr_size": 0})).data["method_id"]
+    old = (await server.call("update", f"{TOTP}/admin-generate", {"method_id": method, "entity_id": ann})).data["url"]
+    rule = {"mfa_method_ids": [method], "auth_method_types": ["userpass"], "with_key_only": optional}
+    await server.call("update", "identity/mfa/login-enforcement/all", rule)
+    pending = (await server.call("update", "auth/userpass/login/ann", {"password": PASSWORD}, "")).auth
+
+    result = (await server.call("update", f"identity/entity/id/{ann}/lost-phone")).data
+    assert not await server.alive(phone)
+    assert [key["url"] != old for key in result["new_keys"]] == ([] if optional else [True])
+    assert bool(await log_in(server, "ann")) == optional
+    validation = {"mfa_request_id": pending["mfa_requirement"]["mfa_request_id"], "mfa_payload": {method: ["123456"]}}
+    with pytest.raises(InvalidRequest, match="invalid request ID"):
+        await server.call("update", "sys/mfa/validate", validation, "")
+
+
+async def test_sessions_in_a_namespace(server):
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "team/sys/auth/userpass", {"type": "userpass"})
+    await server.call("update", "team/auth/userpass/users/ann", {"password": PASSWORD})
+    auth = (await server.call("update", "team/auth/userpass/login/ann", {"password": PASSWORD}, "")).auth
+    await server.call("update", f"team/identity/entity/id/{auth['entity_id']}/sessions/revoke", {"all": True})
+    assert not await server.alive(auth["client_token"])
