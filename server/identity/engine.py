@@ -9,6 +9,7 @@ from .lost_phone import LostPhoneRoutes
 from .merge import MergeRoutes
 from .mfa.enforcements import EnforcementRoutes
 from .mfa.methods import MethodRoutes
+from .mfa.self_service import SelfServiceRoutes
 from .oidc import OidcRoutes
 from .sessions import SessionRoutes
 
@@ -22,6 +23,7 @@ class IdentityEngine(
     MergeRoutes,
     MethodRoutes,
     OidcRoutes,
+    SelfServiceRoutes,
     SessionRoutes,
 ):
     help = "The owners of tokens: entities, the aliases with which they log in, and their groups."

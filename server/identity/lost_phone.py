@@ -7,6 +7,7 @@ from typing import Any, Final
 from ...framework import Engine, update
 from ..requests.further import FurtherRequests
 from ..requests.request import CoreRequest
+from .mfa.status import enrollable_at_login
 from .records import Entity
 from .sessions import EntityId, entity_by_id, other_sessions, revoke_as_caller
 
@@ -43,10 +44,12 @@ async def _required_methods(req: CoreRequest, entity: Entity, totp_methods: set[
     """Return the IDs of the TOTP methods without which an entity, whose keys were deleted, could not log in."""
     tenant = req.tenant
     profile = await tenant.identity.profile(req.root, entity.id)
-    required = list[str]()
+    required, can_enroll = list[str](), True
     for mount in [mount for mount in tenant.router if entity.alias_on(mount.entry.accessor)]:
+        enrollable = await enrollable_at_login(tenant, req.root, mount, profile)
         for enforcement in await tenant.namespaces.mfa.needed(req.root, tenant.namespace, mount, profile):
             methods = enforcement.mfa_method_ids
+            can_enroll = can_enroll and not enrollable.keys().isdisjoint(methods)
             if totp_methods.issuperset(methods) and set(required).isdisjoint(methods):
                 required += methods[:1]
-    return required
+    return [] if can_enroll else required  # a user who can set up a key during the login needs none

@@ -9,6 +9,7 @@ import socket
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.framework.totp import Totp
 from caveau.tests.peers import NOWHERE
 from caveau.tests.server.harness import Server
 
@@ -106,6 +107,24 @@ async def test_no_spelling_of_a_name_bypasses_the_mfa_of_its_entity(server, way)
         with contextlib.suppress(InvalidRequest):
             auth = await login(server, name)
             assert (auth["client_token"], bool(auth["mfa_requirement"])) == ("", True), name
+
+
+async def test_a_user_turns_on_two_factor_authentication_without_any_policy_for_it(server):
+    token = (await login(server))["client_token"]
+    shown = (await server.call("update", "identity/mfa/self/generate", token=token)).data
+    assert shown["account_name"] == "ann"
+    app = Totp(shown["key"])
+    now = app.counter(server.clock.time())
+    enabled = await server.call("update", "identity/mfa/self/enable", {"key": app.key, "code": app.code(now)}, token)
+    for passcode in (app.code(now + 1), enabled.data["recovery_codes"][0]):
+        auth = await login(server, "ANN")
+        assert not auth["client_token"]
+        body = {
+            "mfa_request_id": auth["mfa_requirement"]["mfa_request_id"],
+            "mfa_payload": {"authenticator": [passcode]},
+        }
+        assert (await server.call("update", "sys/mfa/validate", body, "")).auth["client_token"]
+    assert (await login(server, "bob", "bobs"))["client_token"]
 
 
 async def test_a_user_with_several_names_gets_the_entity_of_none(server, caplog):

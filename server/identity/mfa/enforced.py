@@ -68,8 +68,14 @@ class Enforced:
         self, view: ReadView, namespace: Namespace, mount: Mount, profile: Profile | None
     ) -> list[Enforcement]:
         """The enforcements that apply to a login through ``mount``."""
-        found = self._matching(namespace, mount, profile)
-        return [each for each in found if not each.with_key_only or await self._has_key(view, namespace, each, profile)]
+        matching = self.matching(namespace, mount, profile)
+        needed = [each for each in matching if not each.with_key_only]
+        for optional in (each for each in matching if each.with_key_only):
+            # Vault's CLI only prompts for a passcode if there is a single constraint, so redundant ones are omitted.
+            redundant = any(set(each.mfa_method_ids) <= set(optional.mfa_method_ids) for each in needed)
+            if not redundant and await self._has_key(view, namespace, optional, profile):
+                needed.append(optional)
+        return needed
 
     async def _has_key(
         self, view: ReadView, namespace: Namespace, enforcement: Enforcement, profile: Profile | None
@@ -83,7 +89,7 @@ class Enforced:
                 return True
         return False
 
-    def _matching(self, namespace: Namespace, mount: Mount, profile: Profile | None) -> list[Enforcement]:
+    def matching(self, namespace: Namespace, mount: Mount, profile: Profile | None) -> list[Enforcement]:
         """The enforcements that name a login in one of their lists."""
         kind = mount.entry.type.removeprefix("ns_")
         entities, groups = set[str](), set[str]()

@@ -11,7 +11,7 @@ from ...mounts.layout import Namespace
 from ...requests.request import CoreRequest
 from ..entities import listing
 from ..records import new_id
-from .records import TARGETS, Enforcement
+from .records import PERSONAL_AUTH_TYPES, TARGETS, Enforcement
 
 
 class EnforcementName(Params):
@@ -43,7 +43,7 @@ class EnforcementRoutes(Engine):
             if await mfa.method(req.root, tenant.namespace, id_) is None:
                 raise InvalidRequest("one of the provided method ids doesn't exist")
         new = replace(old.changed(p), **given)
-        await _check_targets(req, given)
+        await _check_targets(req, given, new)
         if not any(getattr(new, name) for name in TARGETS):
             raise InvalidRequest(f"One of {', '.join(TARGETS)} must be specified")
         tenant.identity.mfa.enforcements.put(req.root, p.name, new)
@@ -63,13 +63,16 @@ class EnforcementRoutes(Engine):
         return listing({name: _shown(req.tenant.namespace, each) async for name, each in found})
 
 
-async def _check_targets(req: CoreRequest, given: dict[str, tuple[str, ...]]) -> None:
+async def _check_targets(req: CoreRequest, given: dict[str, tuple[str, ...]], enforcement: Enforcement) -> None:
     """Raises InvalidRequest if one of the given targets does not exist."""
     identity = req.tenant.identity
     mounts = [mount.entry for mount in req.tenant.router if mount.entry.table == "auth"]
     if not {each.accessor for each in mounts}.issuperset(given.get("auth_method_accessors", ())):
         raise InvalidRequest("one of the auth method accessors provided is invalid")
-    if not {each.type.removeprefix("ns_") for each in mounts}.issuperset(given.get("auth_method_types", ())):
+    types = {each.type.removeprefix("ns_") for each in mounts}
+    if enforcement.with_key_only:  # the self-service enforcement names these before they are mounted
+        types.update(PERSONAL_AUTH_TYPES)
+    if not types.issuperset(given.get("auth_method_types", ())):
         raise InvalidRequest("one of the auth method types provided is invalid")
     for id_ in given.get("identity_group_ids", ()):
         if await identity.groups.get(req.root, id_) is None:
@@ -81,6 +84,7 @@ async def _check_targets(req: CoreRequest, given: dict[str, tuple[str, ...]]) ->
 
 def _shown(namespace: Namespace, enforcement: Enforcement) -> dict[str, Any]:
     shown = asdict(enforcement)
-    if not enforcement.with_key_only:
-        del shown["with_key_only"]  # as Vault, which does not have it
+    for name in ("with_key_only", "self_enrollment"):
+        if not shown[name]:
+            del shown[name]  # as in Vault, which does not have these fields
     return shown | {"namespace_id": namespace.id, "namespace_path": namespace.path}

@@ -12,8 +12,8 @@ from ....framework.storage import View
 from ....storage.store import Store
 from ...policy.templating import render
 from ..records import Profile
-from . import duo, okta, pingid
-from .records import DuoSettings, Method, OktaSettings, PingIdSettings, TotpSettings
+from . import duo, okta, pingid, recovery_codes
+from .records import DuoSettings, Method, OktaSettings, PingIdSettings, Secret, TotpSettings
 from .remote import Refused
 from .store import MfaStore
 
@@ -25,6 +25,29 @@ _LONGEST_CODE = 64
 _MANY = 1000  # users with wrong codes; above this number, expired entries are removed
 
 
+@dataclass(frozen=True, slots=True)
+class Proof:
+    """A correct code for ``secret``: the TOTP code of the time period ``counter``, or a recovery code. With
+    ``enrolls``, the secret was created during this login and is not stored yet."""
+
+    secret: Secret = field(repr=False)
+    counter: int = -1
+    recovery_hash: str = field(default="", repr=False)
+    enrolls: bool = False
+
+    def applied_to(self, stored: Secret | None) -> Secret:
+        """Return the stored secret with this code marked as used. Raises Refused if the code is no longer valid."""
+        if stored is None and self.enrolls:
+            stored = self.secret
+        if stored is not None and stored.totp == self.secret.totp:
+            if self.recovery_hash in stored.recovery_hashes:
+                unused = tuple(each for each in stored.recovery_hashes if each != self.recovery_hash)
+                return replace(stored, recovery_hashes=unused)
+            if self.counter > stored.used:
+                return replace(stored, used=self.counter)
+        raise Refused("code already used")
+
+
 class Factors:
     """Data that is kept in memory between logins: counters of wrong codes, and pending confirmations."""
 
@@ -34,14 +57,26 @@ class Factors:
         self.tries: dict[tuple[str, str], tuple[int, float]] = {}
         self.asking: set[tuple[str, str]] = set()
 
-    async def spend(self, txn: View, store: MfaStore, entity_id: str, spent: Mapping[str, int]) -> None:
-        """Mark codes as used, given the time period of each. Raises Refused if one was used in the meantime."""
-        for method_id, counter in spent.items():
+    def check(self, method_id: str, settings: TotpSettings, entity_id: str, secret: Secret, code: str) -> Proof:
+        """Verify a TOTP code or a recovery code. Both count towards the same limit of attempts. Raises Refused."""
+        key = method_id, entity_id
+        self.try_once(key, settings.max_validation_attempts, secret.totp.period)
+        if (recovery_hash := recovery_codes.find(code, secret.recovery_hashes)) is not None:
+            proof = Proof(secret, recovery_hash=recovery_hash)
+        elif (counter := secret.totp.match(code, self.clock.time())) is None:
+            raise Refused(_NOT_RIGHT)
+        elif counter <= secret.used:
+            raise Refused(f"code already used; new code is available in {secret.totp.period} seconds")
+        else:
+            proof = Proof(secret, counter)
+        self.tries.pop(key, None)
+        return proof
+
+    async def spend(self, txn: View, store: MfaStore, entity_id: str, spent: Mapping[str, Proof]) -> None:
+        """Mark codes as used, by method. Raises Refused if one was used, or its key has changed, in the meantime."""
+        for method_id, proof in spent.items():
             secrets = store.secrets(method_id)
-            secret = await secrets.get(txn, entity_id)
-            if secret is None or secret.used >= counter:
-                raise Refused("code already used")
-            secrets.put(txn, entity_id, replace(secret, used=counter))
+            secrets.put(txn, entity_id, proof.applied_to(await secrets.get(txn, entity_id)))
 
     def try_once(self, key: tuple[str, str], limit: int, period: int) -> None:
         """Count a try. Raises Refused if there were too many."""
@@ -61,8 +96,8 @@ class Factors:
 
 @dataclass(slots=True)
 class Given:
-    """The factors of a login. ``secrets`` has the keys of its namespace's users in ``store``. ``spent`` has the time
-    periods of the TOTP codes that must be marked as used, by method."""
+    """The factors of a login. ``secrets`` has the keys of its namespace's users in ``store``. ``enrolling`` has the
+    keys that were generated during the login, and ``spent`` the codes that must be marked as used, both by method."""
 
     factors: Factors
     store: Store
@@ -70,8 +105,9 @@ class Given:
     profile: Profile | None
     credentials: Credentials = field(repr=False)
     address: str
+    enrolling: Mapping[str, Secret] = field(default_factory=dict, repr=False)
     verified: set[str] = field(default_factory=set)
-    spent: dict[str, int] = field(default_factory=dict)
+    spent: dict[str, Proof] = field(default_factory=dict)
 
     async def verify(self, method: Method) -> bool:
         """Verify the factor for a method. Returns False if there is none, and raises Refused if it is wrong."""
@@ -91,17 +127,14 @@ class Given:
     async def _totp(self, method: Method, settings: TotpSettings, code: str) -> None:
         entity_id = "" if self.profile is None else self.profile.id
         secret = await self.secrets.secrets(method.id).get(self.store, entity_id) if entity_id else None
-        if secret is None:
+        if secret is not None:
+            self.spent[method.id] = self.factors.check(method.id, settings, entity_id, secret, code)
+        elif (new := self.enrolling.get(method.id)) is not None:
+            # Only a TOTP code proves that the authenticator has the new key, so its recovery codes do not count yet.
+            proof = self.factors.check(method.id, settings, entity_id, Secret(new.totp), code)
+            self.spent[method.id] = replace(proof, secret=new, enrolls=True)
+        else:
             raise Refused(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
-        now, key = self.factors.clock.time(), (method.id, entity_id)
-        self.factors.try_once(key, settings.max_validation_attempts, secret.totp.period)
-        counter = secret.totp.match(code, now)
-        if counter is None:
-            raise Refused(_NOT_RIGHT)
-        if counter <= secret.used:
-            raise Refused(f"code already used; new code is available in {secret.totp.period} seconds")
-        self.factors.tries.pop(key, None)
-        self.spent[method.id] = counter
 
     async def _ask(self, method: Method, settings: DuoSettings | OktaSettings | PingIdSettings, code: str) -> None:
         """Ask an external service. There is only one pending confirmation per user, regardless of the number of

@@ -23,9 +23,11 @@ from ...requests.limiting import admit_lease
 from ...requests.request import CoreRequest
 from ...requests.wrapping import has_content, wrap
 from ..records import Profile, new_id
-from .factors import Credentials, Factors, Given
-from .records import Enforcement
+from . import recovery_codes
+from .factors import Credentials, Factors, Given, Proof
+from .records import Enforcement, Secret
 from .remote import Refused
+from .status import enrollable_at_login
 
 if TYPE_CHECKING:
     from .enforced import Enforced
@@ -42,7 +44,8 @@ _WARNING = (
 @dataclass(frozen=True, slots=True)
 class Pending:
     """A login whose first factor was correct. ``path`` is that of its request, and ``below`` the part after the mount.
-    ``role`` is the role of the login, if a quota needs it. ``expires`` is in seconds since the epoch."""
+    ``role`` is the role of the login, if a quota needs it. ``expires`` is in seconds since the epoch. ``enrolling``
+    has the TOTP keys that were generated for this login, by method. They are stored when the login is completed."""
 
     id: str
     namespace: Namespace
@@ -54,6 +57,7 @@ class Pending:
     role: str
     expires: float
     warnings: Sequence[str]
+    enrolling: dict[str, Secret] = field(default_factory=dict, repr=False)
 
     @property
     def client(self) -> tuple[str, str, str]:
@@ -68,7 +72,7 @@ class LoginMfa:
         self._enforced = enforced
         self._clock = clock
         self._pending: dict[str, Pending] = {}
-        self._factors = Factors(clock)
+        self.factors = Factors(clock)
 
     async def begin(
         self,
@@ -96,11 +100,16 @@ class LoginMfa:
             req.after_commit.append(finish)
             return
         constraints: dict[str, Any] = {}
+        enrollable = await enrollable_at_login(req.tenant, req.root, req.mount, profile)
         for enforcement in needed:
             name = enforcement.name
             while name in constraints:  # a parent namespace can have an enforcement of the same name
                 name += "'"
-            constraints[name] = {"any": [await self._told(req, id_) for id_ in enforcement.mfa_method_ids]}
+            methods = [await self._told(req, id_) for id_ in enforcement.mfa_method_ids]
+            for method in methods:
+                if method["id"] in enrollable:
+                    method["self_enrollment_enabled"] = True
+            constraints[name] = {"any": methods}
         response.auth = _wire({"mfa_request_id": pending.id, "mfa_constraints": constraints})
         response.warnings = [*response.warnings, _WARNING]
         req.on_commit(lambda: self._keep(pending))
@@ -133,11 +142,27 @@ class LoginMfa:
         for id_ in [id_ for id_, pending in self._pending.items() if pending.entity_id in entity_ids]:
             del self._pending[id_]
 
-    def validate(self, req: CoreRequest, request_id: str, credentials: Credentials) -> Response:
-        """Complete a pending login, after the commit of ``req``. Raises InvalidRequest if there is none."""
+    def _find(self, req: CoreRequest, request_id: str) -> Pending:
         pending = self._pending.get(request_id)
         if pending is None or pending.expires <= self._clock.time() or pending.namespace.id != req.tenant.namespace.id:
             raise InvalidRequest("invalid request ID")
+        return pending
+
+    async def enroll(self, req: CoreRequest, request_id: str, method_id: str) -> Response:
+        """Generate a TOTP key and recovery codes for a pending login. Raises InvalidRequest and PermissionDenied."""
+        pending = self._find(req, request_id)
+        profile = await req.tenant.enabled(pending.entity_id, req.root)
+        authenticator = (await enrollable_at_login(req.tenant, req.root, pending.mount, profile)).get(method_id)
+        if authenticator is None:
+            raise PermissionDenied("this login cannot set up a key for this method")
+        totp, response = await authenticator.generate(req.tenant.namespace, profile, pending.mount)
+        response.data["recovery_codes"], hashes = recovery_codes.generate()
+        pending.enrolling[method_id] = Secret(totp, recovery_hashes=hashes)
+        return response
+
+    def validate(self, req: CoreRequest, request_id: str, credentials: Credentials) -> Response:
+        """Complete a pending login, after the commit of ``req``. Raises InvalidRequest if there is none."""
+        pending = self._find(req, request_id)
         response = Response(warnings=pending.warnings, bare=True)
 
         async def finish() -> None:
@@ -168,7 +193,7 @@ class LoginMfa:
                 raise PermissionDenied
             profile = await tenant.enabled(pending.entity_id, txn) if pending.entity_id else None
             if profile is not None:
-                await self._factors.spend(txn, tenant.identity.mfa, profile.id, spent)
+                await self.factors.spend(txn, tenant.identity.mfa, profile.id, spent)
             call = replace(req, path=pending.below, root=txn, mount=mount)
             if tenant.core.quotas.limits_leases:
                 await admit_lease(call)
@@ -183,12 +208,15 @@ class LoginMfa:
             made.auth, made.warnings, made.wrap_info, False
         )  # fmt: skip
 
-    async def _satisfied(self, req: CoreRequest, pending: Pending, credentials: Credentials) -> dict[str, int]:
+    async def _satisfied(self, req: CoreRequest, pending: Pending, credentials: Credentials) -> dict[str, Proof]:
         """Verify the factors. Returns the codes to mark as used (`Factors.spend`), and raises Refused if an enforcement
         is not satisfied."""
         tenant = req.tenant
         profile = await tenant.enabled(pending.entity_id) if pending.entity_id else None
-        given = Given(self._factors, tenant.store, tenant.identity.mfa, profile, credentials, req.remote_address)
+        given = Given(self.factors, tenant.store, tenant.identity.mfa, profile, credentials, req.remote_address)
+        if pending.enrolling:  # an administrator may have changed the enforcements since the key was generated
+            enrollable = await enrollable_at_login(tenant, tenant.store, pending.mount, profile)
+            given.enrolling = {id_: secret for id_, secret in pending.enrolling.items() if id_ in enrollable}
         for enforcement in await self._enforced.needed(tenant.store, tenant.namespace, pending.mount, profile):
             wrong, missing = [], []
             for id_ in enforcement.mfa_method_ids:

@@ -182,7 +182,7 @@ class MethodRoutes(Engine):
 
     @update("mfa/method/totp/admin-destroy")
     async def admin_destroy_totp(self, req: CoreRequest, p: AdminParams) -> None:
-        """Delete the key of an entity, so that a new one can be generated."""
+        """Delete the key of an entity and its recovery codes, so that a new one can be generated."""
         method, _, entity_id = await _user(req, p.method_id, p.entity_id, "missing entity ID")
         req.tenant.identity.mfa.secrets(method.id).delete(req.root, entity_id)
 
@@ -226,8 +226,7 @@ async def _generate(req: CoreRequest, method_id: str, entity_id: str, *, store: 
     secrets = req.tenant.identity.mfa.secrets(method.id)
     if await secrets.get(req.root, entity_id) is not None:
         return Response(warnings=[f'Entity already has a secret for MFA method "{method.name}"'])
-    totp = Totp.new(settings.key_size, period=settings.period, digits=settings.digits, algorithm=settings.algorithm,
-                    skew=settings.skew)  # fmt: skip
+    totp = settings.new_key()
     if key:
         totp = replace(totp, key=key)
     response = await show_key(totp.url(settings.issuer, entity_id), settings.qr_size)
@@ -238,19 +237,24 @@ async def _generate(req: CoreRequest, method_id: str, entity_id: str, *, store: 
 
 
 async def _confirm(req: CoreRequest, p: OwnKeyParams, entity_id: str, now: float) -> None:
-    """Store a key that was only shown so far. Guesses need no limit, since the caller has the key. Raises
-    InvalidRequest."""
+    """Store a key that was only shown so far. Raises InvalidRequest."""
     method, settings, entity_id = await _user(req, p.method_id, entity_id)
     secrets = req.tenant.identity.mfa.secrets(method.id)
     if await secrets.get(req.root, entity_id) is not None:
         raise InvalidRequest("your logins already ask for the codes of an app; an administrator can delete its key")
-    totp = Totp(p.key, settings.period, settings.digits, settings.algorithm, settings.skew)
-    if _size(p.key) != settings.key_size:
+    secrets.put(req.root, entity_id, confirmed_secret(settings, p.key, p.code, now))
+
+
+def confirmed_secret(settings: TotpSettings, key: str, code: str, now: float) -> Secret:
+    """Return the record for a new key if ``code`` matches it, or raise InvalidRequest. Attempts need no limit, because
+    the caller has the key."""
+    totp = Totp(key, settings.period, settings.digits, settings.algorithm, settings.skew)
+    if _size(key) != settings.key_size:
         raise InvalidRequest("the key does not fit the method, which may have changed; generate another one")
-    used = totp.match(p.code, now)
+    used = totp.match(code, now)
     if used is None:
         raise InvalidRequest("the code is wrong; check the clocks of the phone and of the server")
-    secrets.put(req.root, entity_id, Secret(totp, used))
+    return Secret(totp, used)
 
 
 def _size(key: str) -> int:

@@ -11,7 +11,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.params import Field
 from ....framework.records import dataclass
 from ....framework.settings import Settings as StoredSettings
-from ....framework.stored_record import StoredRecord, from_stored, later_field, to_stored
+from ....framework.stored_record import StoredRecord, from_stored, later_field, to_stored, tuples
 from ....framework.totp import ALGORITHMS, DIGITS, LARGEST_BARCODE, LARGEST_KEY, Totp
 from ....framework.wire import SECONDS
 
@@ -51,6 +51,10 @@ class TotpSettings(StoredSettings):
         ):
             if wrong:
                 raise InvalidRequest(problem)
+
+    def new_key(self) -> Totp:
+        """Generate a random key with these settings."""
+        return Totp.new(self.key_size, period=self.period, digits=self.digits, algorithm=self.algorithm, skew=self.skew)
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +144,10 @@ class Method(StoredRecord):
 
 TARGETS = ("auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids")
 
+PERSONAL_AUTH_TYPES = ("github", "kerberos", "ldap", "okta", "radius", "userpass")
+"""The auth methods to which self-service 2FA applies by default. The others are for machines, which cannot enter a
+code, or leave the second factor to an identity provider (OIDC)."""
+
 
 @dataclass(frozen=True, slots=True)
 class Enforcement(StoredSettings):
@@ -156,16 +164,24 @@ class Enforcement(StoredSettings):
     with_key_only: Annotated[
         bool, Field("Only for those who have a key for one of the TOTP methods, so that users decide for themselves.")
     ] = later_field(False)
+    self_enrollment: Annotated[
+        bool, Field("Whether users without a key for one of the TOTP methods can set one up during their login.")
+    ] = later_field(False, ignorable=True)  # a node that ignores it denies these logins
 
 
 @dataclass(frozen=True, slots=True)
 class Secret(StoredRecord):
-    """The key of an entity for a TOTP method. ``used`` is the time period of the last accepted code."""
+    """The key of an entity for a TOTP method. ``used`` is the time period of the last accepted code.
+
+    ``recovery_hashes`` has the hashes of the unused recovery codes. They are part of this record so that every release
+    deletes them together with the key.
+    """
 
     totp: Totp = field(repr=False)
     used: int = -1
+    recovery_hashes: tuple[str, ...] = later_field((), ignorable=True)
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
-        values = orjson.loads(raw)
-        return cls(from_stored(Totp, values["totp"]), values["used"])
+        values = tuples(orjson.loads(raw))
+        return from_stored(cls, values | {"totp": from_stored(Totp, values["totp"])})

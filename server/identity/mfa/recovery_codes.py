@@ -1,0 +1,31 @@
+"""Single-use recovery codes, which replace a TOTP code if the authenticator is lost.
+
+A code has 80 random bits, so a fast hash without a salt is enough to make the stored form useless.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import secrets
+from collections.abc import Iterable
+
+_COUNT = 10
+_ALPHABET = "abcdefghijkmnpqrstuvwxyz23456789"  # without l, o, 0 and 1, which look alike on paper
+
+
+def generate() -> tuple[list[str], tuple[str, ...]]:
+    """Return new codes and their hashes."""
+    codes = ["-".join("".join(secrets.choice(_ALPHABET) for _ in range(4)) for _ in range(4)) for _ in range(_COUNT)]
+    return codes, tuple(map(_hash, codes))
+
+
+def find(code: str, hashes: Iterable[str]) -> str | None:
+    """Return the hash of ``code`` if it is one of ``hashes``. Letter case, hyphens and spaces are ignored."""
+    given = _hash(code)
+    return given if any(hmac.compare_digest(given, stored) for stored in hashes) else None
+
+
+def _hash(code: str) -> str:
+    normalized = "".join(code.replace("-", "").lower().split())
+    return hashlib.sha256(normalized.encode("utf-8", "surrogatepass")).hexdigest()

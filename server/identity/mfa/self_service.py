@@ -1,0 +1,267 @@
+"""Two-factor authentication (2FA) that users manage themselves, and the administrator's view of it.
+
+It consists of ordinary login MFA objects, so that Vault's API, older nodes and exports see the same state: a TOTP
+method, the enforcement ``own-choice`` for users who have a key, and the enforcement ``two-factor-required`` for the
+auth mounts on which everyone needs one. The web UI of earlier releases created the first two under the same names.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Annotated, Any
+
+from ....framework import Engine, Field, NoParams, Params, Response, list_, read, update
+from ....framework.errors import InvalidRequest, existing
+from ...mounts.mounts import Mount
+from ...requests.further import FurtherRequests
+from ...requests.request import CoreRequest
+from ..entities import listing
+from ..records import Profile, new_id
+from . import recovery_codes
+from .methods import confirmed_secret
+from .records import PERSONAL_AUTH_TYPES, Enforcement, Method, Secret, TotpSettings
+from .remote import Refused
+from .status import Authenticator, Status, status_of
+
+_OPTIONAL, _REQUIRED = "own-choice", "two-factor-required"
+_METHOD_NAME = "authenticator"
+_DEFAULT_SETTINGS = TotpSettings(issuer="Caveau", max_validation_attempts=5)
+_GENERATE = "identity/mfa/method/totp/generate"
+
+
+class CurrentCode(Params):
+    current_code: Annotated[
+        str, Field("If 2FA is on: a code from the current authenticator, or a recovery code.", sensitive=True)
+    ] = ""
+
+
+class EnableParams(CurrentCode):
+    key: Annotated[str, Field("The key from identity/mfa/self/generate.", sensitive=True)] = ""
+    code: Annotated[str, Field("A code of that key.", sensitive=True)] = ""
+
+
+class LoginEnrollmentParams(Params):
+    mfa_request_id: Annotated[str, Field("Request id from the response to the login.", sensitive=True)] = ""
+    mfa_method_id: Annotated[str, Field("Id of a method that the response marks with self_enrollment_enabled.")] = ""
+
+
+class EntityId(Params):
+    entity_id: Annotated[str, Field("Id of the entity.")]
+
+
+class RequireParams(Params):
+    mount_accessor: Annotated[str, Field("Accessor of the auth mount.")] = ""
+    required: Annotated[bool, Field("Whether every login through this mount needs a code.")] = True
+
+
+class SelfServiceRoutes(Engine):
+    # Only the active node has current enforcements in memory, so the routes that read are also served there.
+
+    @read("mfa/self/status", any_token=True, node="active")
+    async def read_own_two_factor(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """Read whether two-factor authentication is on for the caller, and whether the caller can change that."""
+        profile = await _own_profile(req)
+        status = await status_of(req.tenant, req.root, profile)
+        authenticator = await _own_authenticator(req, status)
+        reason = await _unavailable(req, profile, status, authenticator)
+        return status.wire() | {"available": not reason, "unavailable_reason": reason}
+
+    @update("mfa/self/generate", any_token=True, writes=False, node="active")
+    async def generate_own_two_factor(self, req: CoreRequest, p: NoParams) -> Response:
+        """Generate a TOTP key for the caller. It has no effect until it is sent to identity/mfa/self/enable."""
+        profile, _, authenticator = await _manageable(req)
+        return (await authenticator.generate(req.tenant.namespace, profile, _login_mount(req)))[1]
+
+    @update("mfa/self/enable", any_token=True)
+    async def enable_own_two_factor(self, req: CoreRequest, p: EnableParams) -> dict[str, Any]:
+        """Turn on two-factor authentication for the caller, or replace the authenticator. Returns new recovery codes.
+
+        Replacing it requires current_code, and invalidates the previous key and recovery codes.
+        """
+        profile, _, authenticator = await _manageable(req)
+        # The new code is checked first, so that a mistake in it does not count as an attempt to guess the current one.
+        secret = confirmed_secret(authenticator.settings, p.key, p.code, self.clock.time())
+        if authenticator.secret is None:
+            method_id = await _provision(req)
+        else:
+            _verify(req, profile, authenticator, p.current_code)
+            method_id = authenticator.method_id
+        return _save_with_recovery_codes(req, profile, method_id, secret)
+
+    @update("mfa/self/recovery-codes", any_token=True)
+    async def renew_own_recovery_codes(self, req: CoreRequest, p: CurrentCode) -> dict[str, Any]:
+        """Replace the caller's recovery codes with new ones, which are shown only once."""
+        profile, _, authenticator = await _manageable(req)
+        secret = _verify(req, profile, authenticator, p.current_code)
+        return _save_with_recovery_codes(req, profile, authenticator.method_id, secret)
+
+    @update("mfa/self/disable", any_token=True)
+    async def disable_own_two_factor(self, req: CoreRequest, p: CurrentCode) -> None:
+        """Turn off two-factor authentication for the caller, unless an enforcement requires it."""
+        profile, status, authenticator = await _manageable(req)
+        if status.requiring(authenticator.method_id):
+            raise InvalidRequest("an administrator requires two-factor authentication for your logins")
+        _verify(req, profile, authenticator, p.current_code)
+        req.tenant.identity.mfa.secrets(authenticator.method_id).delete(req.root, profile.id)
+
+    @update("mfa/login-enrollment", auth=False, writes=False, node="active")
+    async def enroll_during_login(self, req: CoreRequest, p: LoginEnrollmentParams) -> Response:
+        """Generate a TOTP key and recovery codes for a login that requires a second factor from a user who has none.
+
+        They are stored when sys/mfa/validate completes the login with a code of the key.
+        """
+        return await req.tenant.namespaces.mfa.logins.enroll(req, p.mfa_request_id, p.mfa_method_id)
+
+    @read("mfa/status/{entity_id}", node="active")
+    async def read_two_factor_status(self, req: CoreRequest, p: EntityId) -> dict[str, Any]:
+        """Read whether two-factor authentication is on for an entity."""
+        entity = existing(await req.tenant.identity.entities.get(req.root, p.entity_id))
+        return await _entity_status(req, entity.id)
+
+    @list_("mfa/status", node="active")
+    async def list_two_factor_status(self, req: CoreRequest, p: NoParams) -> Response:
+        """List the ids of all entities, with the status of their two-factor authentication."""
+        entities = req.tenant.identity.entities.items(req.root)
+        return listing({entity.id: await _entity_status(req, entity.id) async for _, entity in entities})
+
+    @update("mfa/require")
+    async def require_two_factor(self, req: CoreRequest, p: RequireParams) -> None:
+        """Require two-factor authentication for all logins through an auth mount, or stop requiring it.
+
+        Users without an authenticator set one up during their next login. This changes the login enforcement
+        two-factor-required, and needs the permissions to do so.
+        """
+        entries = (mount.entry for mount in req.tenant.router if mount.entry.table == "auth")
+        mounted = {entry.accessor for entry in entries if entry.type.removeprefix("ns_") != "token"}
+        if p.mount_accessor not in mounted:
+            raise InvalidRequest("mount_accessor must be the accessor of an auth mount with logins")
+        old = await req.tenant.identity.mfa.enforcements.get(req.root, _REQUIRED)
+        accessors = mounted.intersection(old.auth_method_accessors if old else ()) - {p.mount_accessor}
+        if p.required:
+            accessors.add(p.mount_accessor)
+        subrequests, path = FurtherRequests(req), f"identity/mfa/login-enforcement/{_REQUIRED}"
+        if accessors or (old and (old.auth_method_types or old.identity_group_ids or old.identity_entity_ids)):
+            data: dict[str, Any] = {"auth_method_accessors": sorted(accessors)}
+            if old is None:
+                data |= {"mfa_method_ids": [await _provision(req)], "self_enrollment": True}
+            else:
+                data["mfa_method_ids"] = list(old.mfa_method_ids)
+            await subrequests.ask("update", path, data)
+        else:
+            await subrequests.ask("delete", path)
+
+
+async def _entity_status(req: CoreRequest, entity_id: str) -> dict[str, Any]:
+    profile = existing(await req.tenant.identity.profile(req.root, entity_id))
+    return {"name": profile.entity.name} | (await status_of(req.tenant, req.root, profile)).wire()
+
+
+async def _own_profile(req: CoreRequest) -> Profile:
+    entity_id = req.caller.entity_id
+    profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
+    if profile is None:
+        raise InvalidRequest("this token has no entity in this namespace; log in as a user")
+    return profile
+
+
+def _login_mount(req: CoreRequest) -> Mount | None:
+    """The auth mount that issued the caller's token. None for a token that another token has created."""
+    found = req.tenant.router.match(req.caller.path)
+    return None if found is None or found[0].entry.type.removeprefix("ns_") == "token" else found[0]
+
+
+async def _manageable(req: CoreRequest) -> tuple[Profile, Status, Authenticator]:
+    """Return the caller's profile, status and authenticator. Raises InvalidRequest if the caller cannot manage it."""
+    profile = await _own_profile(req)
+    status = await status_of(req.tenant, req.root, profile)
+    authenticator = await _own_authenticator(req, status)
+    if reason := await _unavailable(req, profile, status, authenticator):
+        raise InvalidRequest(reason)
+    return profile, status, authenticator
+
+
+async def _own_authenticator(req: CoreRequest, status: Status) -> Authenticator:
+    """The authenticator that the user has, or else the method for a new one. Its id is empty if it does not exist."""
+    return status.enrolled[0] if status.enrolled else await _self_service_method(req)
+
+
+async def _self_service_method(req: CoreRequest) -> Authenticator:
+    optional = await req.tenant.identity.mfa.enforcements.get(req.root, _OPTIONAL)
+    required = await req.tenant.identity.mfa.enforcements.get(req.root, _REQUIRED)
+    for id_ in (id_ for each in (optional, required) if each is not None for id_ in each.mfa_method_ids):
+        found = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, id_)
+        if found is not None and isinstance(found[1].settings, TotpSettings):
+            return Authenticator(id_, found[1].settings)
+    return Authenticator("", _DEFAULT_SETTINGS)
+
+
+async def _unavailable(req: CoreRequest, profile: Profile, status: Status, authenticator: Authenticator) -> str:
+    """Why the caller cannot manage this authenticator; empty if the caller can."""
+    assigned = status.is_assigned(authenticator.method_id)
+    if assigned and not FurtherRequests(req).may("update", _GENERATE, {"method_id": authenticator.method_id}):
+        return "an administrator manages the second factor for your logins"
+    if authenticator.secret is not None:
+        return ""  # every change needs a current code
+    if status.external:
+        return "an administrator manages the second factor for your logins"
+    if (mount := _login_mount(req)) is None:  # a token that was given to an application must not lock out its creator
+        return "only the token of a login can turn on two-factor authentication, not a token that it has created"
+    optional = await _optional_enforcement(req, authenticator.method_id)
+    kind = mount.entry.type.removeprefix("ns_")
+    enforcements = req.tenant.namespaces.mfa.matching(req.tenant.namespace, mount, profile)
+    if any(authenticator.method_id in each.mfa_method_ids for each in enforcements):
+        return ""
+    if kind in optional.auth_method_types and authenticator.method_id in optional.mfa_method_ids:
+        return ""
+    if kind in ("oidc", "jwt"):
+        return "your identity provider is responsible for the second factor of this login"
+    return f"two-factor authentication is not offered for logins through {mount.point}"
+
+
+async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement:
+    """The enforcement for users who have a key, as it is after an enrollment. An administrator's changes are kept."""
+    stored = await req.tenant.identity.mfa.enforcements.get(req.root, _OPTIONAL)
+    if stored is None:
+        return Enforcement(new_id(), _OPTIONAL, (method_id,), auth_method_types=PERSONAL_AUTH_TYPES, with_key_only=True)
+    if stored.with_key_only and not stored.auth_method_types:  # the UI of earlier releases only named userpass mounts
+        return replace(stored, auth_method_types=PERSONAL_AUTH_TYPES)
+    return stored
+
+
+async def _provision(req: CoreRequest) -> str:
+    """Create the self-service method and its enforcement if they are missing, and return the id of the method.
+
+    This needs no permission: it only affects users who have a key for the method. A method that merely has the usual
+    name is not reused, because it may have keys that nobody expects to be enforced, or serve another purpose.
+    """
+    tenant, store = req.tenant, req.tenant.identity.mfa
+    method_id = (await _self_service_method(req)).method_id
+    if not method_id:
+        method_id = new_id()
+        taken = _METHOD_NAME in [method.name async for _, method in store.methods.items(req.root)]
+        name = f"{_METHOD_NAME}-{method_id[:8]}" if taken else _METHOD_NAME
+        store.methods.put(req.root, method_id, Method(method_id, name, _DEFAULT_SETTINGS))
+    enforcement = await _optional_enforcement(req, method_id)
+    store.enforcements.put(req.root, _OPTIONAL, enforcement)
+    req.on_commit(lambda: tenant.namespaces.mfa.enforce(tenant.namespace, enforcement))
+    return method_id
+
+
+def _verify(req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> Secret:
+    """Verify a code with the same limit of attempts as logins, and return the secret with the code marked as used."""
+    if authenticator.secret is None:
+        raise InvalidRequest("two-factor authentication is off")
+    if not code:
+        raise InvalidRequest("current_code is required: a code from your authenticator, or a recovery code")
+    factors = req.tenant.namespaces.mfa.logins.factors
+    try:
+        proof = factors.check(authenticator.method_id, authenticator.settings, profile.id, authenticator.secret, code)
+    except Refused as refused:
+        raise InvalidRequest(f"current_code was not accepted: {refused}") from None
+    return proof.applied_to(authenticator.secret)
+
+
+def _save_with_recovery_codes(req: CoreRequest, profile: Profile, method_id: str, secret: Secret) -> dict[str, Any]:
+    codes, hashes = recovery_codes.generate()
+    req.tenant.identity.mfa.secrets(method_id).put(req.root, profile.id, replace(secret, recovery_hashes=hashes))
+    return {"recovery_codes": codes}
