@@ -23,6 +23,17 @@ def shows_blocks(stream: TextIO) -> bool:
     return stream.isatty() and (stream.encoding or "").lower().replace("-", "") == "utf8"
 
 
+def qr_code(text: str) -> str:
+    """Return the QR code of ``text`` in block characters."""
+    import io
+
+    import segno
+
+    code = io.StringIO()
+    segno.make_qr(text, error="l").terminal(code, border=2, compact=True)
+    return code.getvalue().rstrip()
+
+
 def error(text: str) -> None:
     """Print ``text`` to standard error, in red on a terminal."""
     print(f"\033[31m{text}\033[0m" if coloured() else text, file=sys.stderr)

@@ -14,9 +14,9 @@ from ..client import ClientError
 from ..command import Command
 from ..flags import Flag
 from ..invocation import CommandError, Invocation
-from . import configuration, plan, program, report
+from . import configuration, plan, program, recovery, report
 from .first_login import Server
-from .service import ByHand, Service, service
+from .service import Service, service
 from .site import Site
 from .undo import undo
 
@@ -25,7 +25,8 @@ _FLAGS = (
     Flag("dry-run", "bool", "Only show what would be done."),
     Flag("name", "strings", "A name or an address by which other machines reach this one. May be repeated. The default "
          "is what this machine knows of itself."),
-    Flag("new-password", "bool", "Give the user admin a new password, if nobody can log in any more."),
+    Flag("new-password", "bool", "Give the user admin a new password, remove their authenticator and revoke their "
+         "sessions, if nobody can log in any more."),
     Flag("port", "int", "The port of the server. The default is 8200.", default=8200),
     Flag("restore", "string", "Begin with this snapshot of a lost server. Asks for its unseal key.",
          placeholder="file"),
@@ -76,6 +77,9 @@ def _setup(run: Invocation, site: Site) -> int:
     if snapshot and not snapshot.is_file():
         raise CommandError(f"-restore: there is no file {snapshot}", 1)
     print(plan.text(site, server, snapshot), flush=True)  # before what goes to standard error
+    if run.flags.on("new-password"):
+        print("\nThe user admin gets a new password. Their authenticator is removed, and their sessions are revoked.",
+              flush=True)  # fmt: skip
     if run.flags.on("dry-run") or not confirmed(run):
         return 0
     if not site.unseal_key.exists() and (snapshot or site.file.exists()):
@@ -144,39 +148,36 @@ def _try_unseal_key(site: Site, snapshot: Path) -> None:
         raise CommandError(f"{snapshot} cannot be opened with this unseal key: {error}", 1) from None
 
 
-def _repeat(request: str, site: Site, here: Server, server: Service) -> None:
-    """Let the server carry out a request of its configuration once more: ``admin`` sets the current password."""
-    server.stop()
-    once = ByHand(site, f"-initialize-again=setup/{request}")
-    once.start(again=False)
-    try:
-        here.wait(once)
-    finally:
-        once.stop()
-    server.start(again=False)
-    here.wait(server)
-
-
 def _first_login(run: Invocation, site: Site, here: Server, server: Service, snapshot: Path | None) -> None:
     """Create what people have to keep, and show it. Nothing of this is repeated when it is complete."""
     password = site.password.read_text()
     known = here.log_in(password)
-    if not known and not snapshot:
-        _repeat("admin", site, here, server)
-        if not here.log_in(password):
-            raise CommandError(f"The server has no administrator.\n{server.problem()}")
-        if not here.may_administer():  # somebody has deleted the policy
-            _repeat("policy", site, here, server)
     if snapshot:
         if known:  # else it is restored already, with other passwords
             here.restore(snapshot)
             server.start(again=True)  # so that it gets a certificate from the restored authority at once
             here.wait(server)
         print("\nThe server has the contents of the snapshot. Passwords and recovery keys are those of that time.")
-    else:
-        here.recovery_key(lambda key: report.keep(run, site, here, password, key))
+    elif known:
+        here.recovery_key(lambda key: report.keep(run, site, here, password, key, []))
         here.log_out()
+    else:
+        _recover(run, site, here, server, password)
     site.password.unlink()
+
+
+def _recover(run: Invocation, site: Site, here: Server, server: Service, password: str) -> None:
+    """Set the administrator's password, remove their authenticator, and revoke their sessions."""
+    with recovery.password_reset(site, here, server):
+        if not here.has("auth/userpass/users/admin"):
+            raise CommandError(f"The server has no administrator.\n{server.problem()}")
+        totp_urls = here.reset_second_factor()
+        if not here.admin_policy_works():  # it was deleted or changed
+            recovery.repeat("policy", site, here, server)
+        here.recovery_key(lambda key: report.keep(run, site, here, password, key, totp_urls))
+    print("\nThe sessions of admin were revoked, and any previous authenticator and recovery codes no longer work.")
+    if totp_urls:
+        print("A login enforcement requires a second factor: add the new authenticator key to your app.")
 
 
 SETUP = Command(

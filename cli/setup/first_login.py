@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -61,7 +62,7 @@ class Server:
         return str(self._ask("GET", "sys/health").get("caveau_version", ""))
 
     def log_in(self, password: str) -> bool:
-        """Log in as the first administrator. Returns False if the password is wrong."""
+        """Log in as the first administrator. Returns False if the password is wrong, or is not enough."""
         try:
             answer = self._client.write("auth/userpass/login/admin", {"password": password}) or {}
         except APIError as error:
@@ -69,11 +70,39 @@ class Server:
                 return False
             raise
         self._client = self._client.with_(token=answer["auth"]["client_token"])
-        return True
+        return bool(answer["auth"]["client_token"])
 
-    def may_administer(self) -> bool:
+    @contextmanager
+    def using(self, token: str) -> Iterator[None]:
+        """Send the requests of the block with ``token``, and revoke it afterwards."""
+        self._client = self._client.with_(token=token)
         try:
-            self._ask("GET", "sys/rotate/recovery/init")
+            yield
+        except BaseException:
+            with suppress(ClientError):  # the first error is the one to report, and the token expires soon
+                self.log_out()
+            raise
+        self.log_out()
+
+    def has(self, path: str) -> bool:
+        return self._client.read(path) is not None
+
+    def reset_second_factor(self) -> list[str]:
+        """Remove the administrator's TOTP keys and revoke their sessions. Returns the URLs of new keys, if a login
+        enforcement requires them."""
+        alias = {"alias_name": "admin", "alias_mount_accessor": self._ask("GET", "sys/auth/userpass")["accessor"]}
+        entity = self._client.write("identity/lookup/entity", alias)
+        if not entity:  # admin has never logged in
+            return []
+        reset = self._ask("POST", f"identity/entity/id/{entity['data']['id']}/lost-phone", {})
+        return [key["url"] for key in reset["new_keys"]]
+
+    def admin_policy_works(self) -> bool:
+        """Whether the policy ``admin`` still allows administration."""
+        wanted = {"policies": ["admin"], "no_default_policy": True, "ttl": "1m"}  # revoked with its parent
+        token = (self._client.write("auth/token/create", wanted) or {})["auth"]["client_token"]
+        try:
+            self._client.with_(token=token).request("GET", "sys/rotate/recovery/init")
         except APIError as error:
             if error.status == 403:
                 return False

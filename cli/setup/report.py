@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import os
 import shlex
 import shutil
@@ -21,15 +20,16 @@ PROFILE = Path("/etc/profile.d/caveau.sh")
 """Tells the clients in new terminals where the server is."""
 
 
-def keep(run: Invocation, site: Site, here: Server, password: str, recovery_key: str) -> None:
-    """Show the password and the keys, or save them to the file that the user names. Raises OSError."""
+def keep(run: Invocation, site: Site, here: Server, password: str, recovery_key: str, totp_urls: list[str]) -> None:
+    """Show the password and the keys, or save them to the file that the user names. ``totp_urls`` has the keys for a
+    new authenticator. Raises OSError."""
     text = (
         f"Address         {here.address}/ui/\n"
         "User            admin\n"
         f"Password        {password}\n"
         f"Recovery key    {recovery_key or 'was shown before'}\n"
         f"Unseal key      {site.unseal_key.read_text()}\n"
-    )
+    ) + "".join(f"Authenticator   {url}\n" for url in totp_urls)
     if saved := run.flags.text("save"):
         write_private(Path(saved), text.encode(), user=int(os.environ.get("SUDO_UID", -1)))
         run.say(f"\nThe password and the keys are in {saved}. Move it to a safe place outside this machine.")
@@ -60,6 +60,8 @@ Log in and save a secret, here or at {here.address}/ui/:
   {caveau} login -method=userpass username=admin
   {caveau} kv put -mount=secret wifi password=hunter2
 
+Then turn on two-factor authentication for admin: in the web UI, or with "{caveau} mfa enable".
+
 {others}
 
 Copy {site.snapshots} to another machine regularly, and keep the unseal key elsewhere:
@@ -70,8 +72,4 @@ def _to_scan(address: str) -> str:
     """An address with its QR code, which only terminals can show."""
     if not terminal.shows_blocks(sys.stdout):
         return f"  {address}"
-    import segno
-
-    code = io.StringIO()
-    segno.make_qr(address, error="l").terminal(code, border=2, compact=True)
-    return f"  {address}\n\n{code.getvalue().rstrip()}"
+    return f"  {address}\n\n{terminal.qr_code(address)}"

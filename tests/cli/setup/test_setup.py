@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import socket
@@ -14,6 +15,7 @@ import pytest
 from caveau.cli.invocation import CommandError
 from caveau.cli.setup import plan
 from caveau.cli.setup.site import Site
+from caveau.framework.totp import Totp
 from caveau.tests.cli.setup.machine import Machine, missing
 from caveau.tests.peers import free_port
 
@@ -80,6 +82,22 @@ def test_a_forgotten_password_is_replaced(machine):
     machine.kept["Password"] = shown["Password"]
     machine.run("sh", "-lc", LOG_IN, PASSWORD=shown["Password"])
     assert machine.run("sh", "-lc", READ) == "hunter2"
+
+
+@pytest.mark.slow
+def test_an_administrator_who_has_lost_password_and_phone_gets_back_in(machine):
+    key = machine.run("sh", "-lc", "caveau write -f -field=key identity/mfa/self/generate").strip()
+    code = Totp(key).code(Totp(key).counter(time.time()))
+    machine.run("sh", "-lc", f"caveau write identity/mfa/self/enable key={key} code={code}")
+    assert "is on" in machine.run("sh", "-lc", "caveau mfa status")
+    old_session = machine.run("sh", "-lc", "caveau print token").strip()
+
+    machine.kept["Password"] = kept(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
+    machine.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
+    assert "is off" in machine.run("sh", "-lc", "caveau mfa status")
+    assert "403" in machine.run("sh", "-lc", "VAULT_TOKEN=$OLD caveau token lookup 2>&1; true", OLD=old_session)
+    accessors = machine.run("sh", "-lc", "caveau list -format=json auth/token/accessors")
+    assert len(json.loads(accessors)) == 1, "the temporary root token is revoked"
 
 
 @pytest.mark.slow
