@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from . import terminal
 from .envelope import Secret
@@ -26,14 +28,41 @@ def validate(run: Invocation, secret: Secret) -> Secret | None:
         ))  # fmt: skip
         return None
     method = methods[0]
+    client, request_id = run.client.with_(token=""), requirement.get("mfa_request_id")
+    enrollment = None
+    if method.get("self_enrollment_enabled"):
+        ids = {"mfa_request_id": request_id, "mfa_method_id": method.get("id")}
+        enrollment = client.answer("POST", "identity/mfa/login-enrollment", body=ids)
+        terminal.warn("This login requires two-factor authentication, which you have not set up yet.")
+        show_key(enrollment)
     passcode: list[str] = []
     if method.get("uses_passcode"):
         question = f"Passcode for the {method.get('type')} method {method.get('name') or method.get('id')}: "
         passcode = [run.prompt(question, lambda reason: f"cannot ask for a passcode: {reason}", 2).strip()]
     else:
         terminal.warn(f"Confirm the login on your {method.get('type')} device.")
-    body = {"mfa_request_id": requirement.get("mfa_request_id"), "mfa_payload": {method.get("id"): passcode}}
-    return run.client.with_(token="").write("sys/mfa/validate", body)
+    login = client.write(
+        "sys/mfa/validate", {"mfa_request_id": request_id, "mfa_payload": {method.get("id"): passcode}}
+    )
+    if enrollment:
+        print(recovery_codes_text(enrollment["recovery_codes"]), end="\n\n", file=sys.stderr)
+    return login
+
+
+def show_key(key: Mapping[str, Any]) -> None:
+    """Print a new TOTP key to standard error, next to the prompts. A terminal also gets its QR code."""
+    print(f"Add the account {key['account_name']} to your authenticator app.\n", file=sys.stderr)
+    if terminal.shows_blocks(sys.stderr):
+        print(terminal.qr_code(key["url"]), end="\n\n", file=sys.stderr)
+    print(f"Key: {key['key']}\nURL: {key['url']}\n", file=sys.stderr, flush=True)
+
+
+def recovery_codes_text(codes: Iterable[str]) -> str:
+    lines = "\n".join(f"  {code}" for code in codes)
+    return (
+        "Keep these recovery codes in a safe place, separate from your phone. They are shown only once.\n"
+        f"Each can be used once instead of a code from the app:\n\n{lines}"
+    )
 
 
 def _at_terminal() -> bool:

@@ -26,6 +26,7 @@ ROOT = Group(
         Lazy("kv", "Work with key-value secrets", ".commands.kv:KV"),
         Lazy("lab", "Measure how long a write to a cluster takes", "..lab.command:LAB"),
         Lazy("lease", "Work with leases", ".commands.lease:LEASE"),
+        Lazy("mfa", "Manage two-factor authentication", ".commands.mfa:MFA"),
         Lazy("monitor", "Stream the log of a server", ".commands.monitor:MONITOR"),
         Lazy("namespace", "Work with namespaces", ".commands.namespace:NAMESPACE"),
         Lazy("operator", "Operate a server", ".commands.operator:OPERATOR"),

@@ -1,0 +1,122 @@
+"""``caveau mfa``, and logins with what it sets up, against a real server."""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+
+import hvac
+import pytest
+from caveau.cli import second_factor, terminal
+from caveau.framework.totp import Totp
+from caveau.tests.peers import caveau_server_sealed
+
+pytestmark = pytest.mark.slow
+
+RECOVERY_CODE = r"(?m)^  (\w{4}-\w{4}-\w{4}-\w{4})$"
+
+
+@pytest.fixture(scope="module")
+def initialized():
+    """A server with userpass: a client with its root token, and its unseal key."""
+    with caveau_server_sealed() as running:
+        root = hvac.Client(url=running.address)
+        keys = root.sys.initialize(1, 1)
+        root.sys.submit_unseal_key(keys["keys"][0])
+        root.token = keys["root_token"]
+        root.sys.enable_auth_method("userpass")
+        yield root, keys["keys"][0]
+
+
+@pytest.fixture
+def root(initialized, monkeypatch):
+    monkeypatch.setenv("VAULT_ADDR", initialized[0].url)
+    return initialized[0]
+
+
+@pytest.fixture
+def phone(monkeypatch):
+    """Answers prompts with a code of the key that was shown last, or with the next of the codes in this list."""
+    apps, typed, show_key = [], [], second_factor.show_key
+
+    def scan(key):
+        apps.append(Totp(key["key"]))
+        show_key(key)
+
+    def answer(question):
+        return typed.pop(0) if "recovery code" in question else apps[-1].code(apps[-1].counter(time.time()))
+
+    monkeypatch.setattr(second_factor, "show_key", scan)
+    monkeypatch.setattr(terminal, "ask_hidden", answer)
+    return typed
+
+
+def enrolled(caveau, root, name):
+    """Create a user, log in and turn on 2FA. Returns the arguments of the login, and the recovery codes."""
+    root.auth.userpass.create_or_update_user(name, password="p")
+    login = "-method=userpass", f"username={name}", "password=p"
+    assert caveau("login", *login).code == 0
+    assert "is off. Turn it on with" in caveau("mfa", "status").out
+    ran = caveau("mfa", "enable", typed="")
+    assert f"Add the account {name} to" in ran.err
+    return login, re.findall(RECOVERY_CODE, ran.out)
+
+
+def test_enable_replace_renew_and_disable(caveau, root, phone, monkeypatch):
+    login, codes = enrolled(caveau, root, "ann")
+    assert "is on. Unused recovery codes: 10" in caveau("mfa", "status").out
+    with monkeypatch.context() as as_root:
+        as_root.setenv("VAULT_TOKEN", root.token)
+        assert re.search(r" on +no +10 ", caveau("mfa", "list").out)
+    phone.append(codes[0])
+    codes = re.findall(RECOVERY_CODE, caveau("mfa", "enable", typed="").out)
+    codes = json.loads(caveau("mfa", "recovery-codes", "-format=json", stdin=f"{codes[0]}\n").out)["recovery_codes"]
+    assert caveau("mfa", "disable").code == 1
+    assert caveau("mfa", "disable", stdin="wrong\n").code == 2
+    assert caveau("mfa", "disable", stdin=f"{codes[0]}\n").code == 0
+    assert caveau("login", "-token-only", *login).out.startswith("hvs.")
+
+
+@pytest.mark.peer
+def test_an_unmodified_client_logs_in_with_a_recovery_code(caveau, bao, root, phone):
+    login, codes = enrolled(caveau, root, "bob")
+    arguments = "login", "-token-only", f"-mfa=authenticator:{codes[0]}", *login
+    assert bao(*arguments).out.startswith("hvs.")
+    assert "permission denied" in bao(*arguments).err
+
+
+def test_a_login_sets_up_a_required_authenticator(caveau, root, phone, monkeypatch):
+    root.sys.enable_auth_method("userpass", path="staff")
+    root.auth.userpass.create_or_update_user("cem", password="p", mount_point="staff")
+    monkeypatch.setenv("VAULT_TOKEN", root.token)
+    assert caveau("mfa", "require", "staff").code == 0
+    login = "-token-only", "-method=userpass", "-path=staff", "username=cem", "password=p"
+    ran = caveau("login", *login, typed="")
+    assert ran.out.startswith("hvs.")
+    recovery_code = re.findall(RECOVERY_CODE, ran.err)[0]
+    assert caveau("login", f"-mfa=authenticator:{recovery_code}", *login).out.startswith("hvs.")
+    assert caveau("mfa", "require", "-off", "staff").code == 0
+    assert root.read("identity/mfa/login-enforcement/two-factor-required") is None
+
+
+def test_an_administrator_without_password_and_phone_recovers_with_a_key_share(
+    caveau, root, initialized, phone, monkeypatch
+):
+    """The steps of docs/mfa.md, "The only administrator is locked out"."""
+    enrolled(caveau, root, "admin")
+    attempt = json.loads(caveau("operator", "generate-root", "-init", "-format=json").out)
+    done = caveau("operator", "generate-root", f"-nonce={attempt['nonce']}", "-format=json", "-", stdin=initialized[1])
+    encoded = json.loads(done.out)["encoded_token"]
+    token = caveau("operator", "generate-root", f"-decode={encoded}", f"-otp={attempt['otp']}").out.strip()
+    with monkeypatch.context() as as_root:
+        as_root.setenv("VAULT_TOKEN", token)
+        assert caveau("write", "auth/userpass/users/admin/password", "password=-", stdin="new").code == 0
+        accessor = caveau("read", "-field=accessor", "sys/auth/userpass").out
+        alias = "alias_name=admin", f"alias_mount_accessor={accessor}"
+        entity = caveau("write", "-field=id", "identity/lookup/entity", *alias).out
+        assert caveau("write", "-f", f"identity/entity/id/{entity}/lost-phone").code == 0
+        assert caveau("token", "revoke", "-self").code == 0
+    assert caveau("token", "lookup").code == 2, "the old session is revoked"
+    assert caveau("login", "-method=userpass", "username=admin", "password=new").code == 0
+    assert "is off" in caveau("mfa", "status").out
