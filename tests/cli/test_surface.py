@@ -31,7 +31,7 @@ ENTRIES = [(entry, words) for entry in ROOT.children if entry.name != "server" f
 
 OWN = {
     "apply", "audit report", "auth restore", "export", "kv copy", "kv move", "kv restore",
-    "mfa", "mfa disable", "mfa enable", "mfa list", "mfa recovery-codes", "mfa require", "mfa status",
+    "mfa disable", "mfa enable", "mfa list", "mfa recovery-codes", "mfa require", "mfa status",
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can",
