@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace
 from typing import TypeVar
 
@@ -29,6 +29,7 @@ class Directory(Folder[T]):
         super().__init__(f"{prefix}{kind}/", record)
         self.kind, self._names, self._merged = kind, f"{prefix}{kind}-name/", f"{prefix}merged/"
         self._aliases, self._alias_names = f"{prefix}{aliases}/", f"{prefix}{aliases}-name/"
+        self._grants = f"{prefix}{kind}-grants/"
 
     async def find(self, view: ReadView, id_: str, name: str) -> T | None:
         """By the name, if there is one, else by the id."""
@@ -67,9 +68,34 @@ class Directory(Folder[T]):
         for pointer in self._pointers(record):
             view.delete(pointer)
 
+    async def with_grants(self, view: ReadView, mount: str) -> AsyncIterator[T]:
+        """Yield the entities or groups that have KV grants in the mount with this UUID."""
+        for id_ in await view.list(f"{self._grants}{mount}/"):
+            record = await self.get(view, id_)
+            # An older node may have changed or deleted the record without updating this index.
+            if record is not None and any(grant.mount == mount for grant in record.grants):
+                yield record
+
+    async def delete_grants(self, store: Store, mount: str) -> None:
+        """Delete all KV grants in the mount with this UUID, in transactions of limited size."""
+        folder = f"{self._grants}{mount}/"
+
+        async def step(txn: Transaction) -> bool:
+            ids = await txn.list(folder, limit=_STEP)
+            for id_ in ids:
+                if (record := await self.get(txn, id_)) is not None:
+                    kept = tuple(grant for grant in record.grants if grant.mount != mount)
+                    self.save(txn, replace(record, grants=kept), record)
+                txn.delete(folder + id_)
+            return bool(ids)
+
+        while await store.run(step):
+            pass
+
     def _pointers(self, record: T) -> set[str]:
         """The keys that have the id of an entity or group as their value."""
         found = {self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)}
+        found |= {f"{self._grants}{grant.mount}/{record.id}" for grant in record.grants}
         for alias in record.aliases:
             found |= {self._aliases + alias.id, f"{self._alias_names}{alias.mount_accessor}/{name_key(alias.name)}"}
         return found

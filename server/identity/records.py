@@ -13,6 +13,7 @@ import orjson
 
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord, from_stored, later_field, tuples
+from ..policy.kv_grants import KvGrant
 
 INTERNAL, EXTERNAL = "internal", "external"
 """Types of groups. The members of internal groups are set manually, and those of external groups by auth methods at
@@ -26,6 +27,14 @@ def new_id() -> str:
 def name_key(name: str) -> str:
     """The hash of a name for use in keys: BLAKE2b (RFC 7693) with 160 bits, of the name in lower case."""
     return hashlib.blake2b(name.lower().encode("utf-8", "surrogatepass"), digest_size=20).hexdigest()
+
+
+def _stored_values(raw: bytes) -> dict[str, Any]:
+    """Decode the fields of an entity or group, including its grants."""
+    values = tuples(orjson.loads(raw))
+    if "grants?" in values:
+        values["grants?"] = tuple(from_stored(KvGrant, grant) for grant in values["grants?"])
+    return values
 
 
 def shown_policies(record: Entity | Group) -> tuple[str, ...]:
@@ -61,6 +70,7 @@ class Entity(StoredRecord):
     aliases: tuple[Alias, ...] = ()
     merged: tuple[str, ...] = ()  # ids of entities that were merged into this one
     written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see shown_policies
+    grants: tuple[KvGrant, ...] = later_field((), ignorable=True)  # they only add access, so ignoring them is safe
 
     def alias(self, id_: str) -> Alias | None:
         return next((alias for alias in self.aliases if alias.id == id_), None)
@@ -79,7 +89,7 @@ class Entity(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
-        values = tuples(orjson.loads(raw))
+        values = _stored_values(raw)
         aliases = tuple(from_stored(Alias, tuples(each)) for each in values["aliases"])
         return from_stored(cls, values | {"aliases": aliases})
 
@@ -100,6 +110,7 @@ class Group(StoredRecord):
     alias: Alias | None = None
     modify_index: int = 0
     written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see shown_policies
+    grants: tuple[KvGrant, ...] = later_field((), ignorable=True)  # they only add access, so ignoring them is safe
 
     merged: ClassVar[tuple[str, ...]] = ()  # groups cannot be merged
 
@@ -109,7 +120,7 @@ class Group(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
-        values = tuples(orjson.loads(raw))
+        values = _stored_values(raw)
         return from_stored(cls, values | {"alias": values["alias"] and from_stored(Alias, tuples(values["alias"]))})
 
 

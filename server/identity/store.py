@@ -11,6 +11,8 @@
     identity/group-member/<id>/<entity>            marks a member of a group
     identity/group-alias/<id>                      id of the group with this alias
     identity/group-alias-name/<accessor>/<hash>    id of the group with an alias of this name on this mount
+    identity/entity-grants/<mount uuid>/<id>       marks an entity that has KV grants in this mount
+    identity/group-grants/<mount uuid>/<id>        the same for a group
     identity/mfa/...                               login MFA, see mfa/store.py
 
 Names are not case-sensitive. Their keys are hashes, so that names can have any length and any characters.

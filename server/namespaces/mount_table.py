@@ -274,6 +274,9 @@ class MountTable:
         await self._tenant.intents.forget_mount(entry)
         if entry.table == "auth":
             await self._tenant.identity.groups.end_memberships(self._store, entry.accessor)
+        elif entry.type == "kv":
+            await self._tenant.identity.entities.delete_grants(self._store, entry.uuid)
+            await self._tenant.identity.groups.delete_grants(self._store, entry.uuid)
         tenant = self._tenant
         deletions, path = tenant.namespaces.deletions, tenant.namespace.path + entry.point
         seconds = tenant.core.config.keep_deleted_for

@@ -58,7 +58,7 @@ class Tenant:
         self.in_progress = InProgress()  # requests that may still write, by the uuid of their mount
         prefix = namespace.prefix
         self.policies = PolicyStore(
-            prefix, self.clock, core.metrics.timing("policy.get_policy"), namespaces.expiry_index
+            prefix, self.clock, core.metrics.timing("policy.get_policy"), namespaces.expiry_index, self.router
         )
         from ..identity import oidc  # already loaded, see Core.serve
 

@@ -199,6 +199,10 @@ class ACL:
         grant = self._rules.at(path)
         return {} if grant is None else {name: sorted(words) for name, words in sorted(grant.sources().items())}
 
+    def granted(self, op: str, path: str) -> dict[str, list[str]]:
+        """Return the KV grants that apply to a request path, with their capabilities. See ``GrantsACL``."""
+        return {}
+
     def names(self, path: str) -> bool:
         """Whether a rule is for exactly this path, without a wildcard."""
         return path in self._rules.exact

@@ -20,7 +20,9 @@ from ...storage.store import Store, Transaction, Watch, unchanged
 from ..expiry.expiry_index import ExpiryIndex, is_over
 from ..expiry.lease_index import escape, unescape
 from ..mounts.layout import AMBIGUOUS_POLICIES, ROOT
+from ..mounts.mounts import Router
 from . import ACL, Policy, builtin, parse_policy
+from .kv_grants import with_grants
 
 if TYPE_CHECKING:
     from ..identity.records import Profile
@@ -64,7 +66,8 @@ class StoredPolicy:
 class PolicyStore:
     """The ACL policies of a namespace. ``prefix`` is that of its storage keys. ``gets`` measures the time of reads."""
 
-    def __init__(self, prefix: str, clock: Clock, gets: Timing, expiry_index: ExpiryIndex) -> None:
+    def __init__(self, prefix: str, clock: Clock, gets: Timing, expiry_index: ExpiryIndex, router: Router) -> None:
+        self._router = router
         self._namespace = prefix
         self._prefix = f"{prefix}sys/policy/"
         self._clock = clock
@@ -203,7 +206,7 @@ class PolicyStore:
         return known[0] if known is not None and self._holds(known) else None
 
     async def acl(self, store: Store, own: tuple[str, ...], profile: Profile | None = None) -> ACL:
-        """The ACL of a token with its ``own`` policies and those of its entity's profile.
+        """The ACL of a token with its ``own`` policies, and the policies and KV grants of its entity's profile.
 
         It is cached as long as its policies do not change. If it depends on a profile, it is discarded together with
         that.
@@ -232,6 +235,7 @@ class PolicyStore:
                     if known is not None and self._holds(known):  # by another request in the meantime
                         return known[0]
                     acl = await asyncio.to_thread(ACL, policies, profile, now=self._clock.time())
+            acl = with_grants(acl, profile, self._router)
             for barred in acl.barred:
                 _log.warning("%s", barred.told(f"entity {profile.id}" if profile else ""))
             if len(compiled) >= (_ACL_LIMIT if profile is None else _ACLS_OF_ONE):

@@ -88,10 +88,11 @@ async def explained(
         return shown | {"reason": "the token belongs to another namespace, which is not a parent of this one"}
     where = tenant.below(token, resolved.path)
     decision = acl.decide(operation, where, route, names=resolved.names, data=parameters or {}, wrap_ttl=wrap_ttl)
+    granted = acl.granted(operation, where)
     return shown | {
         "allowed": decision.allowed,
         "rule": decision.path,
-        "policies": {"root": ["root"]} if decision.root else acl.sources(decision.path),
+        "policies": {"root": ["root"]} if decision.root else acl.sources(decision.path) | granted,
         "reason": decision.reason or _grounds(decision, operation, sudo=bool(route and route.sudo)),
     }
 

@@ -15,8 +15,10 @@ from ...framework.secret_keeper import SecretKeeper
 from ...framework.slices import Slices
 from ...framework.storage import View
 from ...storage.prefix import PrefixView
+from ..grants.moving import GrantMove, Location
 from ..http.body_budget import BodyBudget, Share
 from ..mounts.canonical import path_problem
+from ..mounts.mounts import Mount
 from ..requests.further import FurtherRequests
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
@@ -38,6 +40,7 @@ class _Place(NamedTuple):
     point: str
     name: str
     caller: FurtherRequests
+    mount: Mount
 
     def inside(self, name: str) -> _Place:
         return self._replace(name=self.name + name)
@@ -57,7 +60,7 @@ class MoveRoutes(SystemRoutes):
         """Move a secret, or a folder of secrets, with all versions and metadata.
 
         This needs the capability read for the data of each secret, create for its new path, delete for its metadata,
-        and list for the folder.
+        and list for the folder. Grants move with their secret or folder. A warning says who loses access.
         """
         return await self._transfer(req, p, remove=True)
 
@@ -77,18 +80,26 @@ class MoveRoutes(SystemRoutes):
         owner = req.caller.entity_id or req.caller.key
         transfer = _Transfer(self.core.bodies.of(_MOST_BYTES, authenticated=True), owner, remove=remove)
         try:
-            await self._all(transfer, source, target, remove=remove)
+            source, target = await self._all(transfer, source, target, remove=remove)
         finally:
             transfer.end()
-        return transfer.response()
+        response = transfer.response()
+        if remove:
+            old, new = (Location(place.mount, place.engine, place.name) for place in (source, target))
+            grants = GrantMove(req, old, new, transfer.new_names)
+            response.warnings = [*response.warnings, *await grants.run()]
+            if grants.followed:
+                response.data = {**response.data, "grants": grants.followed}
+        return response
 
-    async def _all(self, transfer: _Transfer, source: _Place, target: _Place, *, remove: bool) -> None:
+    async def _all(self, transfer: _Transfer, source: _Place, target: _Place, *, remove: bool) -> tuple[_Place, _Place]:
+        """Transfer a secret or folder, and return its old and its new place."""
         denied: PermissionDenied | None = None
         if not source.is_folder:
             new = target.inside(source.name.rpartition("/")[2]) if target.is_folder else target
             try:
                 await transfer.one(source, new)
-                return
+                return source, new
             except NotFound:
                 pass
             except PermissionDenied as error:
@@ -106,6 +117,7 @@ class MoveRoutes(SystemRoutes):
         for name in names:
             await slices.next()
             await transfer.one(source.inside(name), target.inside(name))
+        return source, target
 
     def _place(self, req: CoreRequest, parameter: str, path: str) -> _Place:
         """Raises InvalidRequest, and PermissionDenied for a caller who must not know whether there is a mount."""
@@ -124,7 +136,7 @@ class MoveRoutes(SystemRoutes):
         if parameter == "to" and name and not all(name.removesuffix("/").split("/")):
             raise InvalidRequest(f"{parameter}: a name in the path is empty")
         caller = FurtherRequests(req, mount.point, stored_names=parameter == "from")
-        return _Place(mount.engine, PrefixView(req.root, mount.prefix), mount.point, name, caller)
+        return _Place(mount.engine, PrefixView(req.root, mount.prefix), mount.point, name, caller, mount)
 
 
 class _Transfer:
@@ -136,7 +148,8 @@ class _Transfer:
         self._owner = owner
         self._memory: Share | None = None
         self._remove = remove
-        self._secrets = self._size = 0
+        self._size = 0
+        self.new_names: dict[str, str] = {}  # by old name
         self._warnings = list[str]()
 
     async def one(self, old: _Place, new: _Place) -> None:
@@ -160,7 +173,7 @@ class _Transfer:
             self._warnings.append(f"{new.path} lacks what you cannot read or write: {left_out}")
         if self._remove:
             await old.engine.give_away(old.name, old.caller)
-        self._secrets += 1
+        self.new_names[old.name] = new.name
 
     def end(self) -> None:
         if self._memory is not None:
@@ -169,7 +182,7 @@ class _Transfer:
     def response(self) -> Response:
         more = len(self._warnings) - _NAMED
         warnings = self._warnings[:_NAMED] + ([f"The same is true for {more} more secrets."] if more > 0 else [])
-        return Response(data={"secrets": self._secrets}, warnings=warnings)
+        return Response(data={"secrets": len(self.new_names)}, warnings=warnings)
 
 
 async def _names(source: _Place) -> list[str]:

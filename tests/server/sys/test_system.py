@@ -11,10 +11,11 @@ from caveau.server.sys.system import System
 EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }'
 IN_NAMESPACES = {
     "applied", "auth", "capabilities", "capabilities-accessor", "capabilities-self", "control-group", "copy",
-    "decode-token", "deletions", "events", "external-keys", "ha-status", "intents", "internal/acl", "internal/audit",
-    "internal/counters", "internal/specs", "internal/ui", "leader", "leases", "locked-users", "mfa", "mounts", "move",
-    "namespaces", "plugins", "policies", "policy", "remount", "renew", "replication", "revoke", "revoke-force",
-    "revoke-prefix", "seal-backend-status", "seal-status", "search", "tools", "version-history", "wrapping",
+    "decode-token", "deletions", "events", "external-keys", "grants", "ha-status", "intents", "internal/acl",
+    "internal/audit", "internal/counters", "internal/specs", "internal/ui", "leader", "leases", "locked-users", "mfa",
+    "mounts", "move", "namespaces", "plugins", "policies", "policy", "remount", "renew", "replication", "revoke",
+    "revoke-force", "revoke-prefix", "seal-backend-status", "seal-status", "search", "tools", "version-history",
+    "wrapping",
 }  # fmt: skip
 """The resources that a namespace has. Before you add one, make sure that it shows and changes nothing outside of it."""
 

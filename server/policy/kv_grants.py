@@ -1,0 +1,305 @@
+"""KV grants, and the ACL that adds them to a token's policies.
+
+Of the grants of one entity or group, the one with the longest path decides. A token gets the sum of what the grants of
+its entity and of each of its groups allow. Paths are only compared as strings: they never reach the policy parser or
+the wildcard matching of ``paths.py``.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import islice, takewhile
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from ...framework.records import dataclass
+from ...framework.secret_keeper import SecretKeeper
+from ..mounts.mounts import Mount, Router
+from ..mounts.path_names import PathName
+from .acl import ACL
+from .grant import Grant
+from .parse import Rule
+
+if TYPE_CHECKING:
+    from ..identity.records import Profile
+
+READER, EDITOR, WRITER = LEVELS = ("reader", "editor", "writer")
+MAX_PATH_LENGTH: Final = 1024
+SOURCE_PREFIX: Final = "grant: "
+"""Starts the name of a grant wherever the names of policies explain a decision."""
+
+_READ: Final = frozenset({"read"})
+_LIST: Final = frozenset({"list"})
+_BROWSE: Final = frozenset({"read", "list", "scan"})
+_LISTINGS: Final = frozenset({"list", "scan"})
+_UPDATE: Final = frozenset({"update"})
+_WRITE: Final = frozenset({"create", "update"})
+_CHANGE: Final = _WRITE | {"patch", "delete"}
+_NONE: Final = frozenset[str]()
+
+Endpoints = Mapping[str, Mapping[str, frozenset[str]]]
+V1_ENDPOINTS: Final[Endpoints] = {"": {READER: _BROWSE, EDITOR: _BROWSE | _WRITE | {"delete"}, WRITER: _WRITE}}
+V2_ENDPOINTS: Final[Endpoints] = {
+    "data/": {READER: _READ, EDITOR: _READ | _CHANGE, WRITER: _WRITE},
+    "subkeys/": {READER: _READ, EDITOR: _READ},
+    "metadata/": {READER: _BROWSE, EDITOR: _BROWSE | _CHANGE},
+    "detailed-metadata/": {READER: _BROWSE, EDITOR: _BROWSE},
+    "deleted/": {READER: _READ | _LIST, EDITOR: _READ | _LIST | {"delete"}},
+    "delete/": {EDITOR: _UPDATE},
+    "undelete/": {EDITOR: _UPDATE},
+    "destroy/": {EDITOR: _UPDATE},
+    "restore/": {EDITOR: _UPDATE},
+}
+"""The capabilities of each level, by the path segment that precedes the name of a secret."""
+
+_ONLY_VISIBLE_KEYS: Final = "{{ .path }}{{ .key }}"
+_EMPTY_RULE: Final = Rule("", _NONE, {}, {}, (), 0, 0, 0, "", None, 0)
+_CACHE_SIZE: Final = 512
+
+
+@dataclass(frozen=True, slots=True)
+class KvGrant:
+    """Access to ``path`` in the mount with the UUID ``mount``. The path of a folder ends in a slash, and that of the
+    whole mount is empty."""
+
+    mount: str
+    path: str
+    level: str
+
+
+def is_folder(path: str) -> bool:
+    return path[-1:] in ("", "/")
+
+
+def covers(path: str, name: str) -> bool:
+    """Return whether ``name`` is the secret or folder ``path``, or is inside of that folder."""
+    return name.startswith(path) if is_folder(path) else name == path
+
+
+def parent_folders(path: str) -> list[str]:
+    """Return the folders that contain ``path``, starting with the top of the mount."""
+    return [""] + [path[: index + 1] for index, char in enumerate(path[:-1]) if char == "/"] if path else []
+
+
+def reduces(old: str, new: str) -> bool:
+    """Return whether the level ``new`` lacks something that ``old`` allows. An empty level means no access."""
+    return bool(old) and new not in (old, EDITOR)
+
+
+def endpoints_of(mount: Mount) -> Endpoints:
+    """Return the endpoints of a KV mount. Other mounts have none."""
+    engine = mount.engine
+    if not isinstance(engine, SecretKeeper) or engine.family != "kv":
+        return {}
+    return V2_ENDPOINTS if engine.data_path("") else V1_ENDPOINTS
+
+
+class MountGrants:
+    """The grants of one entity or group in one mount. ``holder`` names it in explanations."""
+
+    def __init__(self, grants: Iterable[KvGrant], mount: str, holder: str = "") -> None:
+        self.holder = holder
+        self.levels = {grant.path: grant.level for grant in grants if grant.mount == mount}
+        self._sorted_paths = sorted(self.levels)
+
+    def deciding_path(self, name: str) -> str | None:
+        """Return the longest granted path that covers a secret or folder."""
+        if name in self.levels:
+            return name
+        end = min(len(name), MAX_PATH_LENGTH)
+        while end >= 0:
+            end = name.rfind("/", 0, end)
+            if (folder := name[: end + 1]) in self.levels:
+                return folder
+        return None
+
+    def level(self, name: str) -> str:
+        """Return the level for a secret or folder, or an empty string if no grant covers it."""
+        path = self.deciding_path(name)
+        return "" if path is None else self.levels[path]
+
+    def inside(self, folder: str) -> Iterator[str]:
+        """Yield the granted paths inside of a folder, without the folder itself."""
+        following = islice(self._sorted_paths, bisect_right(self._sorted_paths, folder), None)
+        return takewhile(lambda path: path.startswith(folder), following)
+
+
+class _Target(NamedTuple):
+    """A request path, split into the mount, the endpoint (see ``V2_ENDPOINTS``) and the secret or folder."""
+
+    point: str
+    endpoint: str
+    name: str
+    capabilities: Mapping[str, frozenset[str]]  # by level
+    holders: Sequence[MountGrants]
+
+
+class _Contribution(NamedTuple):
+    """What one grant allows on a request path. ``rule_path`` is only shown, and never matched."""
+
+    source: str
+    rule_path: str
+    capabilities: frozenset[str]
+
+
+def with_grants(acl: ACL, profile: Profile | None, router: Router) -> ACL:
+    """Add the grants of an entity and its groups to an ACL. Without any, this returns the same ACL."""
+    if profile is None or acl.is_root:
+        return acl
+    holders = [(f"entity {profile.name}", profile.entity.grants)]
+    holders += [(f"group {group.name}", group.grants) for group in profile.groups]
+    by_mount: dict[str, list[MountGrants]] = {}
+    for holder, grants in holders:
+        for mount in dict.fromkeys(grant.mount for grant in grants):
+            by_mount.setdefault(mount, []).append(MountGrants(grants, mount, holder))
+    return GrantsACL(acl, by_mount, router) if by_mount else acl
+
+
+class GrantsACL(ACL):
+    """An ACL in which grants add capabilities to the policy rule that matches a path. That rule's ``deny``, control
+    group and other restrictions still apply.
+
+    The mount is looked up for each decision, so a cached ACL stays correct when a mount is moved, replaced or upgraded.
+    """
+
+    def __init__(self, policies: ACL, by_mount: Mapping[str, Sequence[MountGrants]], router: Router) -> None:
+        vars(self).update(vars(policies))  # shares the compiled rules
+        self._by_mount = by_mount
+        self._router = router
+        self._combined: dict[tuple[object, ...], Grant] = {}
+
+    def _target(self, path: str, *, listing: bool = False) -> _Target | None:
+        match = self._router.match(path + "/" if listing and path[-1:] != "/" else path)
+        if match is None or not (holders := self._by_mount.get(match[0].entry.uuid)):
+            return None
+        mount, relative = match
+        for endpoint, capabilities in endpoints_of(mount).items():
+            if relative.startswith(endpoint):
+                return _Target(mount.point, endpoint, relative[len(endpoint) :], capabilities, holders)
+        return None
+
+    def _grant(self, op: str, path: str, names: Sequence[PathName] = ()) -> Grant | None:
+        policy = super()._grant(op, path, names)
+        if policy is not None and not policy.rule.capabilities.isdisjoint((op, "deny")):
+            return policy
+        target = self._target(path, listing=op in _LISTINGS)
+        if target is None or not (contributions := _contributions(target)):
+            return policy
+        filtered = op == "scan" or (op == "list" and not _shows_all_keys(target))
+        key = (policy, contributions, filtered)
+        if (combined := self._combined.get(key)) is None:
+            if len(self._combined) >= _CACHE_SIZE:
+                self._combined.clear()
+            combined = self._combined[key] = _combine(policy, contributions, filtered=filtered)
+        return combined
+
+    def granted(self, op: str, path: str) -> dict[str, list[str]]:
+        target = self._target(path, listing=op in _LISTINGS)
+        return {each.source: sorted(each.capabilities) for each in _contributions(target)} if target else {}
+
+    def _added(self, path: str) -> set[str]:
+        """Return the capabilities that grants give on a path, regardless of policies."""
+        target = self._target(path)
+        return {word for each in _contributions(target) for word in each.capabilities} if target else set()
+
+    def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
+        policy = super()._grant("list" if path[-1:] == "/" else "read", path, names)
+        words = _NONE if policy is None else policy.rule.capabilities
+        return ["deny"] if "deny" in words else sorted(words | self._added(path)) or ["deny"]
+
+    def _visible(self, path: str) -> bool:
+        if super()._visible(path):
+            return True
+        target = self._target(path)
+        if target is None:
+            return False
+        # detailed-metadata/ shows what metadata/ has, so a deny for either path hides the key.
+        paths = {path, f"{target.point}metadata/{target.name}"} if target.endpoint == "detailed-metadata/" else {path}
+        return all(("list" if path.endswith("/") else "read") in self.capabilities(each) for each in paths)
+
+    def is_uniform(self, folder: str) -> bool:
+        if not super().is_uniform(folder):
+            return False
+        target = self._target(folder)
+        if target is None:
+            return not any(point.startswith(folder) for point in self._mounts())
+        return all(
+            grants.levels[path] == grants.level(target.name)
+            for grants in target.holders
+            for path in grants.inside(target.name)
+        )
+
+    def grants_under(self, prefix: str) -> bool:
+        if super().grants_under(prefix):
+            return True
+        target = self._target(prefix)
+        if target is None or not target.name:
+            return any(point.startswith(prefix) for point in self._mounts())
+        return any(any(grants.inside(target.name)) for grants in target.holders)
+
+    def _mounts(self) -> dict[str, Mount]:
+        """Return the mounts in which there are grants, by their paths."""
+        return {mount.point: mount for mount in self._router if mount.entry.uuid in self._by_mount}
+
+    def resultant(self) -> dict[str, Any]:
+        result = super().resultant()
+        exact, globs = result["exact_paths"], result["glob_paths"]
+        for point, mount in self._mounts().items():
+            paths = {path for grants in self._by_mount[mount.entry.uuid] for path in grants.levels}
+            parents = {parent for path in paths for parent in parent_folders(path)} - paths
+            for endpoint in endpoints_of(mount):
+                for path in paths:
+                    (globs if is_folder(path) else exact).setdefault(point + endpoint + path, {})
+                for parent in parents:
+                    if self._added(point + endpoint + parent) == _LIST:
+                        exact.setdefault(point + endpoint + parent, {})
+        for rules in (exact, globs):
+            for path, shown in rules.items():
+                if not shown or self._added(path):
+                    shown["capabilities"] = self.capabilities(path)
+        return result
+
+
+def _contributions(target: _Target) -> tuple[_Contribution, ...]:
+    """Return what the entity and each of its groups may do with the target."""
+    contributions = []
+    for grants in target.holders:
+        path = grants.deciding_path(target.name)
+        capabilities = _NONE if path is None else target.capabilities.get(grants.levels[path], _NONE)
+        if not is_folder(target.name):
+            capabilities -= _LISTINGS
+        if path is not None and capabilities:
+            contributions.append(_contribution(target, grants, path, path + "*" * is_folder(path), capabilities))
+        if is_folder(target.name) and "list" not in capabilities:
+            # The folders that lead to something readable can be listed. Their other keys are filtered out.
+            for inner in grants.inside(target.name):
+                if "list" in target.capabilities.get(grants.levels[inner], _NONE):
+                    contributions.append(_contribution(target, grants, inner, target.name, _LIST))
+                    break
+    return tuple(contributions)
+
+
+def _contribution(
+    target: _Target, grants: MountGrants, path: str, shown_path: str, capabilities: frozenset[str]
+) -> _Contribution:
+    source = f"{SOURCE_PREFIX}{grants.levels[path]} of {target.point}{path} for {grants.holder}"
+    return _Contribution(source, target.point + target.endpoint + shown_path, capabilities)
+
+
+def _shows_all_keys(target: _Target) -> bool:
+    """Return whether a list of names needs no filter, because one holder can read everything in the folder."""
+    return target.endpoint != "detailed-metadata/" and any(
+        grants.level(target.name) in (READER, EDITOR)
+        and all(grants.levels[path] in (READER, EDITOR) for path in grants.inside(target.name))
+        for grants in target.holders
+    )
+
+
+def _combine(policy: Grant | None, contributions: Sequence[_Contribution], *, filtered: bool) -> Grant:
+    """Merge grants into the matching policy rule. They have no settings that could relax its restrictions."""
+    rule = replace(_EMPTY_RULE, filter_path=_ONLY_VISIBLE_KEYS if filtered else "")
+    added = tuple((each.source, replace(rule, capabilities=each.capabilities)) for each in contributions)
+    if policy is None:
+        return Grant(contributions[0].rule_path, added)
+    return Grant(policy.path, policy.rules + added)

@@ -1,0 +1,206 @@
+"""``sys/grants``: shares KV secrets and folders with entities and groups."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import field
+from typing import Annotated, Any, Final
+
+from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
+from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
+from ...framework.secret_keeper import nothing
+from ...framework.wire import ANY_CASE
+from ..grants import holders
+from ..grants.generated import GeneratedPolicy, recognize
+from ..grants.holders import Holder
+from ..identity.base import given_policies
+from ..identity.records import shown_policies
+from ..policy.kv_grants import EDITOR, KvGrant, MountGrants, endpoints_of, is_folder
+from ..requests.further import FurtherRequests, answering
+from ..requests.request import CoreRequest
+from .base import SystemRoutes
+
+_KINDS: Final = ("entity", "group")
+_HOLDERS: Final = tuple(f"{kind}/{key}" for kind in _KINDS for key in ("id/{id}", "name/{name:some}"))
+_GRANTS: Final = tuple(f"grants/{holder}" for holder in _HOLDERS)
+_OPEN: Final[dict[str, Any]] = {"in_namespaces": True, "any_token": True}  # subrequests authorize these routes
+_MAX_LISTED_GRANTS: Final = 10_000
+
+
+class HolderParams(Params):
+    id: Annotated[str, Field("ID of the entity or group.", path=True)] = ""
+    name: Annotated[str, Field("Name of the entity or group; not case-sensitive.", ANY_CASE, path=True)] = ""
+
+
+class ConvertParams(HolderParams):
+    dry_run: Annotated[bool, Field("Return the result and its warnings, but change nothing.")] = False
+
+
+class GrantsParams(ConvertParams):
+    grants: Annotated[dict[str, Any], Field(
+        "The level (reader, editor or writer) for each literal path, such as secret/team/ for a folder or "
+        "secret/team/wifi for a secret."
+    )] = field(default_factory=dict)  # fmt: skip
+
+
+class GrantSearchParams(Params):
+    path: Annotated[str, Field("Show only the grants that apply to this secret or folder, or to anything in it.")] = ""
+
+
+class GrantRoutes(SystemRoutes):
+    @read("grants", node="any", **_OPEN)
+    async def search_grants(self, req: CoreRequest, p: GrantSearchParams) -> Response:
+        """Show the grants of all entities and groups that the caller may read."""
+        match = req.tenant.router.match(p.path)
+        scopes = [(mount, "") for mount in req.tenant.router] if not p.path else [match] if match else []
+        grants = list[dict[str, str]]()
+        for mount, name in scopes:
+            if not endpoints_of(mount):
+                continue
+            async for holder in holders.holders_in(req, mount):
+                own = MountGrants(holder.record.grants, mount.entry.uuid)
+                deciding = own.deciding_path(name)
+                paths = [*([] if deciding is None else [deciding]), *(own.inside(name) if is_folder(name) else ())]
+                if not paths or not holders.may_see(req, holder):
+                    continue
+                if len(grants) >= _MAX_LISTED_GRANTS:
+                    return Response({"grants": grants}, warnings=["There are more grants. Specify a path."])
+                await FurtherRequests(req).ask("read", holder.path, handler=nothing)
+                await holders.authorize_reading(req, holder)
+                who = {"kind": holder.directory.kind, "id": holder.record.id, "name": holder.record.name}
+                grants += [who | {"path": mount.point + path, "level": own.levels[path]} for path in paths]
+        return Response({"grants": grants})
+
+    @list_(*(f"grants/{kind}/name" for kind in _KINDS), node="any", **_OPEN)
+    async def list_grant_holders(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """List the names of the entities or groups that have grants."""
+        kind = _kind(req)
+        directory = holders.directory_of(req, kind)
+        names = {
+            record.name
+            for mount in req.tenant.router
+            if endpoints_of(mount)
+            async for record in directory.with_grants(req.root, mount.entry.uuid)
+        }
+        listing = answering({"keys": sorted(names)})
+        response = await FurtherRequests(req).ask("list", f"identity/{kind}/name/", handler=listing)
+        return {"keys": existing(response.data["keys"])}
+
+    @read(*_GRANTS, node="any", **_OPEN)
+    async def read_grants(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
+        """Show the grants of an entity or group.
+
+        This requires the read capability on the entity or group, and on sys/policies/acl/grant-ID.
+        """
+        holder = await _holder(req, p)
+        await holders.authorize_reading(req, holder)
+        return {"grants": holders.levels_by_path(req, holder.record.grants)}
+
+    @update(*_GRANTS, **_OPEN)
+    async def write_grants(self, req: CoreRequest, p: GrantsParams) -> Response:
+        """Replace all grants of an entity or group. The response has a warning if a grant reduces its access.
+
+        This requires the read and update capabilities on the entity or group, and update on sys/policies/acl/grant-ID.
+        """
+        return await _change(req, p, keep_others=False)
+
+    @patch(*_GRANTS, **_OPEN)
+    async def patch_grants(self, req: CoreRequest, p: GrantsParams) -> Response:
+        """Add or change some grants of an entity or group, and keep the others. A level of null removes a grant.
+
+        This requires the same capabilities as replacing all grants.
+        """
+        return await _change(req, p, keep_others=True)
+
+    @delete(*_GRANTS, loses="nothing", **_OPEN)
+    async def delete_grants(self, req: CoreRequest, p: HolderParams) -> None:
+        """Remove all grants of an entity or group.
+
+        This requires the same capabilities as replacing all grants.
+        """
+        with suppress(NotFound):  # the grants were deleted with their holder
+            holder = await _holder(req, p)
+            await holders.authorize_granting(req, holder)
+            await holders.set_grants(req, holder, ())
+
+    @read(*(f"grants/generated-policies/{holder}" for holder in _HOLDERS), node="any", **_OPEN)
+    async def read_generated_policies(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
+        """Show the policies of an entity or group that the UI of earlier releases generated to share secrets.
+
+        A policy with flags (wildcard, extra_rules, expires or invalid_path) does not have the effect of the grant that
+        it was meant to be, and cannot be converted. Policies that the caller may not read are left out.
+        """
+        generated = await _generated_policies(req, await _holder(req, p))
+        return {"policies": {name: _describe(policy) for name, policy in generated.items()}}
+
+    @update(*(f"grants/convert/{holder}" for holder in _HOLDERS), **_OPEN)
+    async def convert_generated_policies(self, req: CoreRequest, p: ConvertParams) -> Response:
+        """Replace the generated policies of an entity or group with grants. The policies are detached, not deleted.
+
+        This requires the same capabilities as replacing all grants, and read on the policies.
+        """
+        holder = await _holder(req, p)
+        await holders.authorize_granting(req, holder)
+        grants = {(grant.mount, grant.path): grant for grant in holder.record.grants}
+        converted, warnings = dict[str, KvGrant](), list[str]()
+        for name, policy in (await _generated_policies(req, holder)).items():
+            if policy.flags:
+                warnings.append(f"The policy {name} was not converted ({', '.join(policy.flags)}). Review its text.")
+            elif grants.setdefault((policy.grant.mount, policy.grant.path), policy.grant) != policy.grant:
+                warnings.append(f"The policy {name} was not converted: {policy.full_path} already has another level.")
+            else:
+                converted[name] = policy.grant
+        if converted:
+            remaining = [name for name in shown_policies(holder.record) if name.lower() not in converted]
+            await FurtherRequests(req).ask("update", holder.path, {"policies": remaining}, nothing)
+            fields = given_policies(remaining)
+            warnings += await holders.set_grants(req, holder, grants.values(), dry_run=p.dry_run, **fields)
+            warnings += _conversion_warnings({grant.level for grant in converted.values()})
+        data = {"converted": list(converted), "grants": holders.levels_by_path(req, grants.values())}
+        return Response(data, warnings=warnings)
+
+
+def _kind(req: CoreRequest) -> str:
+    return next(segment for segment in req.path.split("/") if segment in _KINDS)
+
+
+async def _holder(req: CoreRequest, p: HolderParams) -> Holder:
+    return await holders.find_holder(req, _kind(req), p.id, p.name)
+
+
+async def _change(req: CoreRequest, p: GrantsParams, *, keep_others: bool) -> Response:
+    holder = await _holder(req, p)
+    await holders.authorize_granting(req, holder)
+    if "grants" not in p.given:
+        raise InvalidRequest("missing grants")
+    grants = holders.changed_grants(req, holder.record.grants if keep_others else (), p.grants)
+    warnings = await holders.set_grants(req, holder, grants, dry_run=p.dry_run)
+    return Response({"grants": holders.levels_by_path(req, grants)}, warnings=warnings)
+
+
+async def _generated_policies(req: CoreRequest, holder: Holder) -> dict[str, GeneratedPolicy]:
+    generated = {}
+    for name in holder.record.policies:
+        stored = await req.tenant.policies.get(req.root, name)
+        if stored is not None and (policy := recognize(stored, req.tenant.router)) is not None:
+            with suppress(PermissionDenied):
+                await FurtherRequests(req).ask("read", f"sys/policies/acl/{name}", handler=nothing)
+                generated[name] = policy
+    return generated
+
+
+def _describe(policy: GeneratedPolicy) -> dict[str, Any]:
+    return {"path": policy.full_path, "level": policy.grant.level, "flags": list(policy.flags)}
+
+
+def _conversion_warnings(levels: set[str]) -> list[str]:
+    """Describe how grants with these levels allow more than the policies that they replace."""
+    warnings = []
+    if EDITOR in levels:
+        warnings.append("Unlike the policy, an editor grant also allows renaming and permanently deleting secrets.")
+    if levels - {EDITOR}:
+        warnings.append(
+            "Unlike the policy, a reader or writer grant does not limit what other policies or groups allow in a "
+            "parent folder."
+        )
+    return warnings

@@ -1,0 +1,253 @@
+"""``sys/grants``: who may change grants, how they combine with policies, and what happens to them later."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.tests.server.grants import Sharing
+
+ANN = "sys/grants/entity/name/ann"
+
+
+def rules(**capabilities_by_path):
+    return "".join(
+        f'path "{path}" {{ capabilities = {json.dumps(words.split())} }}\n'
+        for path, words in capabilities_by_path.items()
+    )
+
+
+@pytest.fixture
+async def server():
+    server = await Sharing().start()
+    await server.put("family/wifi", "family/kids/school", "taxes/2026")
+    yield server
+    await server.core.stop()
+
+
+@pytest.fixture
+async def ann(server):
+    return await server.user("ann")
+
+
+async def test_grants_are_replaced_patched_listed_and_deleted(server, ann):
+    await server.call("update", ANN, {"grants": {"v2/family/": "reader", "v1": "editor"}})
+    await server.grant("ann", {"v1/": None, "v2/taxes/2026": "writer"})
+    assert await server.grants("Ann") == {"v2/family/": "reader", "v2/taxes/2026": "writer"}
+    assert (await server.call("list", "sys/grants/entity/name/")).data["keys"] == ["ann"]
+    found = (await server.call("read", "sys/grants", {"path": "v2/family/wifi"})).data["grants"]
+    assert [(each["kind"], each["name"], each["path"]) for each in found] == [("entity", "ann", "v2/family/")]
+    assert await server.allows(ann, "read", "v2/data/family/wifi")
+    await server.call("delete", ANN)
+    assert not await server.allows(ann, "read", "v2/data/family/wifi")
+    assert await server.grants("ann") == {}
+    with pytest.raises(NotFound):
+        await server.grant("nobody", {})
+
+
+@pytest.mark.parametrize(
+    "grants",
+    [{"sys/": "reader"}, {"cubbyhole/": "reader"}, {"v2/a": "root"}, {"v2/a": []}, {"v2/../a": "reader"},
+     {"v2/a\nb": "reader"}, {"v2/" + "a" * 1025: "reader"}, {f"v2/{n}": "reader" for n in range(1001)}],
+)  # fmt: skip
+async def test_invalid_grants_are_rejected(server, ann, grants):
+    with pytest.raises(InvalidRequest):
+        await server.grant("ann", grants)
+
+
+async def test_a_reduction_is_reported_and_can_be_previewed(server, ann):
+    assert not (await server.grant("ann", {"v2/": "editor"})).warnings
+    for dry_run in (True, False):
+        assert await server.allows(ann, "update", "v2/delete/taxes/2026", {"versions": [9]})
+        response = await server.grant("ann", {"v2/taxes/": "reader"}, dry_run=dry_run)
+        assert response.warnings == ["This reduces the access of entity ann to v2/taxes/ from editor to reader."]
+    assert not await server.allows(ann, "update", "v2/delete/taxes/2026", {"versions": [9]})
+    assert "is now editor" in (await server.grant("ann", {"v2/taxes/": None})).warnings[0]
+
+
+async def test_a_grant_takes_nothing_from_policies(server):
+    admin = await server.user("admin", rules(**{"*": "create read update delete list"}))
+    assert "can still change" in (await server.grant("admin", {"v2/family/": "reader"})).warnings[0]
+    assert await server.allows(admin, "update", "v2/data/family/wifi", {"data": {}})
+
+
+async def test_deny_and_restrictions_of_policies_win(server):
+    ann = await server.user("ann", rules(**{"v2/data/family/wifi": "deny", "v2/metadata/family/wifi": "deny"}) + """
+        path "v2/data/family/kids/*" { capabilities = ["list"] denied_parameters = { options = [] } }
+        path "v2/data/taxes/*" {
+          capabilities = ["list"]
+          control_group = { factor "two" { identity { group_names = ["managers"] approvals = 1 } } }
+        }""")  # fmt: skip
+    await server.grant("ann", {"v2/": "editor"})
+    assert not await server.allows(ann, "read", "v2/data/family/wifi")
+    assert await server.allows(ann, "update", "v2/data/family/kids/school", {"data": {}})
+    assert not await server.allows(ann, "update", "v2/data/family/kids/school", {"data": {}, "options": {}})
+    assert not (await server.call("read", "v2/data/taxes/2026", token=ann)).data  # held for approval
+    assert (await server.call("list", "v2/detailed-metadata/family/", token=ann)).data["keys"] == ["kids/"]
+    assert "overrides" in (await server.grant("ann", {"v2/family/wifi": "editor"})).warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("policy", "allowed"),
+    [
+        (rules(**{"identity/*": "read update", "sys/policies/acl/*": "create update"}), True),
+        (rules(**{"identity/*": "read update", "sys/grants/*": "update patch"}), False),
+        (rules(**{"identity/*": "read", "sys/policies/acl/*": "create update"}), False),
+        (rules(**{"identity/*": "read update"}) + 'path "sys/policies/acl/*" { capabilities = ["create", "update"] '
+         'denied_parameters = { policy = ["*v2/*"] } }', False),
+        (rules(**{"sys/policies/acl/*": "create update"}) + 'path "identity/*" { capabilities = ["read", "update"] '
+         'denied_parameters = { policies = [] } }', False),
+    ],
+)  # fmt: skip
+async def test_granting_requires_writing_and_attaching_a_policy(server, ann, policy, allowed):
+    bob = await server.user("bob", policy)
+    for op in ("update", "patch"):
+        assert await server.allows(bob, op, ANN, {"grants": {"v2/": "reader"}}) == allowed
+    assert await server.allows(ann, "read", "v2/data/family/wifi") == allowed
+    assert await server.allows(bob, "delete", ANN) == allowed
+
+
+async def test_an_editor_neither_sees_nor_changes_grants(server, ann):
+    await server.grant("ann", {"v2/family/": "editor"})
+    assert (await server.call("read", "sys/grants", token=ann)).data == {"grants": []}
+    for op, path in (("read", ANN), ("patch", ANN), ("read", ANN + "x"), ("list", "sys/grants/entity/name/")):
+        with pytest.raises(PermissionDenied):
+            await server.call(op, path, {"grants": {"v2/": "editor"}} if op == "patch" else {}, ann)
+
+
+async def test_a_grant_belongs_to_its_mount_and_not_to_the_path(server, ann):
+    await server.grant("ann", {"v1/family/": "reader"})
+    assert await server.allows(ann, "read", "v1/family/wifi")
+    await server.call("update", "sys/remount", {"from": "v1", "to": "old"})
+    await server.call("update", "sys/mounts/v1", {"type": "kv"})
+    assert not await server.allows(ann, "read", "v1/family/wifi")
+    assert await server.allows(ann, "read", "old/family/wifi")
+    await server.call("update", "sys/mounts/old/tune", {"options": {"version": "2"}})
+    assert await server.allows(ann, "read", "old/data/family/wifi")
+    assert await server.grants("ann") == {"old/family/": "reader"}
+    await server.call("delete", "sys/mounts/old")
+    assert not (await server.tenant.identity.entities.by_name(server.tenant.store, "ann")).grants
+    assert not [key for key in await server.keys_stored() if "-grants/" in key]
+
+
+async def test_grants_are_deleted_with_their_holder(server, ann):
+    await server.group("family", "ann")
+    await server.grant("family", {"v2/": "reader"}, kind="group")
+    await server.grant("ann", {"v1/": "reader"})
+    await server.seal()
+    await server.unseal()
+    assert await server.allows(ann, "read", "v2/data/family/wifi")
+    await server.call("delete", "identity/group/name/family")
+    assert not await server.allows(ann, "read", "v2/data/family/wifi")
+    await server.call("delete", "identity/entity/name/ann")
+    assert not [key for key in await server.keys_stored() if "-grants/" in key]
+
+
+async def test_a_grant_applies_only_in_its_namespace(server, ann):
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "team/sys/mounts/v1", {"type": "kv"})
+    await server.call("update", "team/identity/entity", {"name": "bob"})
+    await server.call("update", "team/sys/grants/entity/name/bob", {"grants": {"v1/": "reader"}})
+    await server.grant("ann", {"v1/": "reader"})
+    assert not await server.allows(ann, "read", "team/v1/a")
+    holders = (await server.call("read", "sys/internal/acl/who-can", {"path": "team/v1/a"})).data["holders"]
+    assert [each["name"] for each in holders if each["kind"] == "entity"] == ["bob"]
+    with pytest.raises(InvalidRequest):
+        await server.grant("ann", {"team/v1/": "reader"})
+
+
+async def test_introspection_and_search_understand_grants(server, ann):
+    await server.grant("ann", {"v2/family/kids/": "reader"})
+    path, source = "v2/data/family/kids/school", "grant: reader of v2/family/kids/ for entity ann"
+
+    async def call(op, route, data=None, token=ann):
+        return (await server.call(op, f"sys/{route}", data, token)).data
+
+    assert (await call("update", "capabilities-self", {"path": path}))["capabilities"] == ["read"]
+    explained = await call("update", "internal/acl/explain", {"token": ann, "path": path}, None)
+    assert (explained["allowed"], explained["policies"]) == (True, {source: ["read"]})
+    holders = (await call("read", "internal/acl/who-can", {"path": path}, None))["holders"]
+    assert [each["policies"] for each in holders if each["kind"] == "entity"] == [[source]]
+    resultant = await call("read", "internal/ui/resultant-acl")
+    assert resultant["glob_paths"]["v2/data/family/kids/"] == {"capabilities": ["read"]}
+    assert resultant["exact_paths"]["v2/metadata/family/"] == {"capabilities": ["list"]}
+    assert {"v1/", "v2/"} & (await call("read", "internal/ui/mounts"))["secret"].keys() == {"v2/"}
+    assert (await call("read", "search"))["keys"] == ["v2/family/kids/school"]
+
+
+async def move(server, source, target, token=None):
+    return await server.call("update", "sys/move", {"from": source, "to": target}, token)
+
+
+@pytest.mark.parametrize("mount", ["v1", "v2"])
+async def test_grants_follow_what_an_editor_renames(server, ann, mount):
+    await server.user("bob")
+    await server.grant("ann", {f"{mount}/family/": "editor"})
+    await server.grant("bob", {f"{mount}/family/kids/": "reader", f"{mount}/family/wifi": "writer"})
+    for old, new in (("kids", "children"), ("wifi", "wlan")):
+        response = await move(server, f"{mount}/family/{old}", f"{mount}/family/{new}", ann)
+        assert (response.data, list(response.warnings)) == ({"secrets": 1, "grants": 1}, [])
+    assert await server.grants("bob") == {f"{mount}/family/children/": "reader", f"{mount}/family/wlan": "writer"}
+
+
+async def test_grants_follow_into_another_mount_but_not_into_a_copy(server, ann):
+    await server.grant("ann", {"v1/family/": "reader"})
+    await server.call("update", "sys/copy", {"from": "v1/family", "to": "v1/copy"})
+    await move(server, "v1/family", "v2/home")
+    assert await server.grants("ann") == {"v2/home/": "reader"}
+
+
+async def test_a_grant_does_not_follow_into_a_folder_with_other_secrets(server, ann):
+    await server.grant("ann", {"v2/family/": "reader"})
+    response = await move(server, "v2/family", "v2/taxes")
+    assert response.warnings == ["The move reduces or removes the access that grants gave to: entity ann."]
+    assert not await server.allows(ann, "read", "v2/data/taxes/2026")
+
+
+async def test_an_editor_cannot_bring_a_grant_to_a_write_only_folder(server, ann):
+    await server.grant("ann", {"v1/family/": "editor", "v1/inbox/": "writer"})
+    response = await move(server, "v1/family", "v1/inbox/2027", ann)
+    assert response.warnings == ["The move reduces or removes the access that grants gave to: 1 user or group."]
+    assert not await server.allows(ann, "read", "v1/inbox/2027/wifi")
+
+
+@pytest.mark.parametrize("restricted", ["v2/family/kids/", "v2/family/empty/"])
+async def test_an_editor_cannot_move_a_restriction_away(server, ann, restricted):
+    grants = {"v2/": "editor", restricted: "writer"}
+    await server.grant("ann", grants)
+    await move(server, "v2/family", "v2/home", ann)
+    assert await server.grants("ann") == grants
+
+
+def generated_reader(folder):
+    """The text that the UI wrote for the reader of a top-level folder in a version 2 mount."""
+    text = "".join(
+        f'path "v2/{endpoint}/{folder}/*" {{\n  capabilities = ["read", "list"]\n}}\n'
+        for endpoint in ("data", "metadata", "detailed-metadata")
+    )
+    only_visible = '  list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"\n'
+    return text + f'path "v2/metadata/" {{\n  capabilities = ["list"]\n{only_visible}}}\n'
+
+
+async def test_generated_policies_are_recognized_flagged_and_converted(server, ann):
+    policies = {
+        "v2-family-reader": generated_reader("family"),
+        "v2-reader": generated_reader("+"),
+        "v2-x-reader": generated_reader('x" { capabilities = ["read"] } path "y'),
+        "v2-taxes-reader": generated_reader("taxes") + rules(**{"sys/mounts": "read"}),
+        "other": rules(**{"v2/data/other/*": "read"}),
+    }
+    for name, text in policies.items():
+        await server.policy(name, text)
+    await server.call("update", "identity/entity/name/ann", {"policies": list(policies)})
+    found = (await server.call("read", "sys/grants/generated-policies/entity/name/ann")).data["policies"]
+    assert {name: each["flags"] for name, each in found.items()} == {
+        "v2-family-reader": [], "v2-reader": ["wildcard"], "v2-x-reader": ["extra_rules"],
+        "v2-taxes-reader": ["extra_rules"],
+    }  # fmt: skip
+    response = await server.call("update", "sys/grants/convert/entity/name/ann")
+    assert response.data == {"converted": ["v2-family-reader"], "grants": {"v2/family/": "reader"}}
+    assert await server.grants("ann") == {"v2/family/": "reader"}
+    attached = (await server.call("read", "identity/entity/name/ann")).data["policies"]
+    assert set(attached) == policies.keys() - {"v2-family-reader"}
