@@ -23,6 +23,7 @@ ROOT = Group(
         Lazy("debug", "Collect information for troubleshooting", ".commands.debug:DEBUG"),
         Lazy("events", "Work with event notifications", ".commands.events:EVENTS"),
         Lazy("export", "Describe a server in files", ".commands.export:EXPORT"),
+        Lazy("grant", "Share secrets and folders", ".commands.grant:GRANT"),
         Lazy("kv", "Work with key-value secrets", ".commands.kv:KV"),
         Lazy("lab", "Measure how long a write to a cluster takes", "..lab.command:LAB"),
         Lazy("lease", "Work with leases", ".commands.lease:LEASE"),

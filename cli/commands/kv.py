@@ -157,6 +157,7 @@ def _transfer(run: Invocation, action: str, done: str) -> int:
         secret = run.client.write(f"sys/{action}", {"from": source, "to": target}, "POST") or {}
     if not run.table:
         return run.secret(secret)
+    run.warnings(secret)
     count = (secret.get("data") or {}).get("secrets")
     return run.success(f"{done} {source} to {target} ({count} {'secret' if count == 1 else 'secrets'})")
 

@@ -10,6 +10,7 @@ from ...server.apply.api import Refused
 from ...server.apply.description import Description
 from ...server.apply.owned import OWN_TYPES
 from ..http_api import HttpApi
+from .grants import copy_grants
 from .identity import copy_identity, learn
 from .mounts import copy_mount
 from .oidc import copy_oidc
@@ -49,6 +50,9 @@ async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
         await learn(servers, "group")
     else:
         await _copy_shared(servers)
+        with servers.step("grants"):
+            enabled = [_described(path, mount) for path, mount in mounts.items() if mount["accessor"] in servers.ids]
+            await copy_grants(servers, enabled)
     if not only or any(path.startswith("auth/") for path in only):
         with servers.step("second factors"):  # before the first user, who would not need one
             await copy_second_factors(

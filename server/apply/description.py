@@ -20,7 +20,8 @@ _SAME: Final = re.compile(
 )
 """Folders whose objects are in others too, or are not known by a name, or are only noted by the server."""
 _OURS: Final = re.compile(
-    r"sys/(config/cors|events/webhooks|policies|quotas/(config|rate-limit|lease-count)|namespaces|storage/raft/snapshot-auto)(/.*)?"
+    r"sys/(config/cors|events/webhooks|grants/(entity|group)/name|policies|quotas/(config|rate-limit|lease-count)"
+    r"|namespaces|storage/raft/snapshot-auto)(/.*)?"
 )
 """What belongs to the people who use the server, of all that is below ``sys/``."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -68,7 +68,7 @@ class Exporter:
                       for each, data in zip(found, shown, strict=True) if each.file == "identity"
                       for name in _IDS if data and data.get(name)}  # fmt: skip
         files: Files = {}
-        visitors = _visitors(shown)
+        visitors = _visitors(shown, {each.object.path for each in found})
         for each, data in zip(found, shown, strict=True):
             if data is None or _is_there(each.object, data):
                 continue
@@ -194,6 +194,8 @@ def _public(settings: Data | None) -> Data:
 def _file(point: str, path: str) -> str:
     if path.startswith("sys/policies/"):
         return "policies"
+    if path.startswith("sys/grants/"):
+        return "grants"
     if point == "sys":
         return "server"
     return point if point == "identity" or point.startswith("auth/") else f"mounts/{point}"
@@ -211,8 +213,8 @@ def _is_there(found: Plain, shown: Data) -> bool:
     return as_new(found.path, shown)
 
 
-def _visitors(shown: Iterable[Data | None]) -> set[str]:
-    """The ids of entities that exist only because somebody has logged in. ``shown`` are all objects."""
+def _visitors(shown: Iterable[Data | None], paths: Collection[str]) -> set[str]:
+    """The ids of entities that exist only because somebody has logged in. ``shown`` and ``paths`` are all objects."""
     everything = [each for each in shown if each]
     by_login = {each.get("id") for each in everything if each.get("type") == "external"}  # groups with such members
     named = {id for each in everything for name in _PEOPLE for id in each.get(name) or ()}
@@ -220,6 +222,7 @@ def _visitors(shown: Iterable[Data | None]) -> set[str]:
         str(each.get("id"))
         for each in everything
         if _AUTOMATIC.fullmatch(str(each.get("name")))
+        and f"sys/grants/entity/name/{each.get('name')}" not in paths
         and not (each.get("disabled") or each.get("id") in named)
         and not (each.get("policies") or each.get("metadata") or {*(each.get("direct_group_ids") or ())} - by_login)
     }

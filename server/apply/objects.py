@@ -104,6 +104,15 @@ class Beside(Plain):
         return await self.api.read(self.path.rpartition("/")[0])
 
 
+class Grants(Plain):
+    """The KV grants of an entity or group. A write replaces all of them."""
+
+    exact = True
+
+    def differing(self, fields: Mapping[str, Any], shown: Data) -> list[str]:
+        return [] if fields.get("grants") == shown["grants"] else ["grants"]
+
+
 class Secret(Plain):
     """The fields of a secret, as in ``caveau kv put``. What is written replaces all of them."""
 

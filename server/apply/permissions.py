@@ -5,13 +5,18 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
+from ...framework import Context
 from ...framework.errors import CaveauError
 from ...framework.records import dataclass
 from ..identity.records import Alias, Entity, Group, Profile
+from ..mounts import plugins
+from ..mounts.mounts import Mount, MountEntry, Router
 from ..policy import ACL, Decision, Policy, builtin, parse_policy
 from ..policy.grant import OPERATIONS
+from ..policy.kv_grants import KvGrant, with_grants
 from .api import Api
 from .entry import Data, Entry, Folder, FolderError
 from .present import Present
@@ -36,7 +41,8 @@ class Permissions:
     def __init__(self, present: Present, folder: Folder) -> None:
         self._present = present
         self._folder = folder
-        self._subjects = Subjects(folder)
+        self._router = _kv_router(present.mounts)
+        self._subjects = Subjects(folder, self._router)
         self._described = {path.lower(): fields for path, fields in self._subjects.objects.items()}
         self._origins = {entry.path.lower(): entry.origin for entry in folder.entries}
         self._policies: dict[str, Policy | None] = {}
@@ -59,6 +65,7 @@ class Permissions:
             acl = ACL([each for each in policies if each is not None], subject.identity, now=time.time())
         except CaveauError as error:
             raise FolderError(f"{test.origin}: {test.path}: {error}") from None
+        acl = with_grants(acl, subject.identity, self._router)
         for expected, operation, path in _permissions(test):
             decision = acl.allow(operation, self._present.api_path(operation, path))
             verb = "can" if decision.allowed else "cannot"
@@ -97,6 +104,16 @@ class Permissions:
             raise FolderError(f"{path}{self._origin(name)}: {error}") from None
 
 
+def _kv_router(mounts: Mapping[str, str]) -> Router:
+    """Return a router with the KV mounts, for grants. The path of each mount stands for its UUID."""
+    router = Router()
+    for path, kind in mounts.items():
+        if kind in ("kv-v1", "kv-v2"):
+            engine = plugins.load("secret", "kv")(Context(options={"version": kind[-1]}))
+            router.add(Mount(MountEntry(f"{path}/", "kv", uuid=path), engine, ""))
+    return router
+
+
 def _permissions(test: Entry) -> Iterator[tuple[bool, str, str]]:
     """Whether each operation on each path should be allowed."""
     for word, operations in test.fields.items():
@@ -127,12 +144,13 @@ class Subjects:
     Ids do not exist before the files are applied, so references to them stand for themselves. ``objects`` has the
     fields of all that the files describe, by their paths."""
 
-    def __init__(self, folder: Folder) -> None:
+    def __init__(self, folder: Folder, router: Router) -> None:
         def value(name: str) -> Any:
             return _id(name) if is_object(name) else folder.variables[name]
 
         filled = [(entry.path, fill(entry.fields, value)) for entry in folder.entries]
         self.objects: dict[str, Data] = dict(filled)
+        self._router = router
         self._aliases = [fields for path, fields in filled if path == "identity/entity-alias"]
 
     def find(self, test: Entry) -> Subject:
@@ -168,7 +186,17 @@ class Subjects:
             each: Group(_id(f"{each}.id"), each.removeprefix(_GROUPS), 0, 0, metadata=group.get("metadata") or {})
             for each, group in groups.items()
         }
+        entity = replace(entity, grants=self._grants(path))
+        known = {each: replace(group, grants=self._grants(each)) for each, group in known.items()}
         return Subject(tuple(dict.fromkeys(names)), Profile.of(entity, known, ()))
+
+    def _grants(self, holder: str) -> tuple[KvGrant, ...]:
+        """Return the grants that the files give to the entity or group at this path."""
+        levels = self.objects.get(holder.replace("identity/", "sys/grants/", 1), {}).get("grants") or {}
+        if not isinstance(levels, Mapping):
+            raise FolderError(f"the grants of {holder} must be a mapping of paths to levels")
+        matches = [(self._router.match(str(path)), str(level)) for path, level in levels.items()]
+        return tuple(KvGrant(match[0].entry.uuid, match[1], level) for match, level in matches if match)
 
     def _groups(self, member: str, seen: frozenset[str] = frozenset()) -> Iterator[str]:
         for path, fields in self.objects.items():

@@ -143,12 +143,13 @@ def hidden_values(fields: Mapping[str, Any], shown: Data | None, names: Iterable
 _STAGES: Final = (
     re.compile(r"sys/(namespaces|audit|policies/password|plugins)/.*"),
     re.compile(r"sys/(mounts|auth)/.*"),
-    re.compile(r"sys/(?!quotas/).*"),
+    re.compile(r"sys/(?!quotas/|grants/).*"),
     re.compile(r"(?!identity/|.*/keys/)(.+/)?config(/.*)?"),  # settings of engines, before their keys and roles
     re.compile(r"(?!identity/).*/(generate|keys)/[^/]+"),
     re.compile(r"(?!identity/|sys/).*"),
     re.compile(r"identity/(entity|oidc/(key|scope)|mfa/method)/.*"),
     re.compile(r"identity/.*"),
+    re.compile(r"sys/grants/.*"),
 )
 """What can be written only after other objects, by path. Quotas come last, because they would slow down the rest."""
 

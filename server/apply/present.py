@@ -11,7 +11,7 @@ from .api import Api
 from .compare import same
 from .description import Description
 from .entry import Data, Entry, FolderError
-from .objects import Beside, Mount, Numbered, Once, Plain, Secret
+from .objects import Beside, Grants, Mount, Numbered, Once, Plain, Secret
 
 _TABLES: Final = ("sys/mounts/", "sys/auth/", "sys/audit/")
 _OF_KV2: Final = re.compile(r"config|(data|metadata|detailed-metadata|delete|undelete|destroy|subkeys)(/.*)?")
@@ -77,6 +77,8 @@ class Present:
         """The object at ``path``, which has ``fields`` or will get them. Raises FolderError and Refused."""
         if path.startswith(_TABLES) and not path.endswith("/tune"):
             return Mount(self.api, path)
+        if path.startswith("sys/grants/"):
+            return Grants(self.api, path)
         folder, _, name = path.rpartition("/")
         if folder in Numbered.FOLDERS:  # a reference, for which the name is enough
             path, fields = folder, {Numbered.FOLDERS[folder][1][0]: name}

@@ -35,6 +35,7 @@ OWN = {
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can",
+    "grant add", "grant convert", "grant list", "grant remove",
 }  # fmt: skip
 
 

@@ -1,0 +1,92 @@
+"""``grant``: shares KV secrets and folders with users and groups."""
+
+from __future__ import annotations
+
+from ..command import ONE, Arity, Command, Group
+from ..envelope import Secret
+from ..flags import Flag
+from ..invocation import CommandError, Invocation
+
+_HOLDER = (Flag("user", "string", "Name of the user's entity."), Flag("group", "string", "Name of the group."))
+_DRY_RUN = Flag("dry-run", "bool", "Show the warnings and the resulting grants, but change nothing.")
+
+
+def _holder(run: Invocation) -> str:
+    """Return the part of the API path that names the entity or group."""
+    user, group = run.flags.text("user"), run.flags.text("group")
+    if bool(user) == bool(group):
+        raise CommandError("Specify either -user or -group.", 1)
+    return f"entity/name/{user}" if user else f"group/name/{group}"
+
+
+def add(run: Invocation) -> int:
+    return _change(run, run.flags.text("level"))
+
+
+def remove(run: Invocation) -> int:
+    return _change(run, None)
+
+
+def _change(run: Invocation, level: str | None) -> int:
+    api_path, path = f"sys/grants/{_holder(run)}", run.args[0]
+    with run.failing(f"Error changing the grant for {path}"):
+        if level is None:  # a typing error must not look as if access had been removed
+            grants = ((run.client.read(api_path) or {}).get("data") or {}).get("grants") or {}
+            if path not in grants:
+                raise CommandError(f"There is no grant for {path}. Existing grants: {', '.join(grants) or 'none'}")
+        response = run.client.patch(api_path, {"grants": {path: level}, "dry_run": run.flags.on("dry-run")})
+    return _show(run, response)
+
+
+def convert(run: Invocation) -> int:
+    path = f"sys/grants/convert/{_holder(run)}"
+    with run.failing("Error converting policies"):
+        response = run.client.write(path, {"dry_run": run.flags.on("dry-run")}, "POST")
+    return _show(run, response)
+
+
+def _show(run: Invocation, response: Secret | None) -> int:
+    run.warnings(response)
+    data = (response or {}).get("data") or {}
+    if not run.table:
+        return run.data(data)
+    return run.rows(list(data["grants"].items()), ("Path", "Level")) if data.get("grants") else run.say("No grants.")
+
+
+def list_(run: Invocation) -> int:
+    if run.flags.text("user") or run.flags.text("group"):
+        if run.args:
+            raise CommandError("Specify either a path, or -user or -group.", 1)
+        with run.failing("Error listing grants"):
+            return _show(run, run.client.read(f"sys/grants/{_holder(run)}"))
+    with run.failing("Error listing grants"):
+        response = run.client.read("sys/grants", {"path": run.args[0] if run.args else ""})
+    run.warnings(response)
+    grants = ((response or {}).get("data") or {}).get("grants") or []
+    if not run.table:
+        return run.data(grants)
+    rows = [(grant["path"], grant["level"], grant["kind"], grant["name"]) for grant in grants]
+    return run.rows(rows, ("Path", "Level", "Kind", "Name")) if rows else run.say("No grants.")
+
+
+GRANT = Group(
+    "grant",
+    "Shares KV secrets and folders with users and groups. A path is literal and starts with the mount. The path of a\n"
+    "folder ends in a slash. Among the grants of one user or group, the one with the longest path decides.\n\n"
+    "    $ caveau grant add -group=family -level=editor secret/family/",
+    summary="Share secrets and folders",
+    children=(
+        Command("add", add, "Adds a grant, or changes its level. Prints a warning if this reduces access.\n\n"
+                "    $ caveau grant add -user=ann secret/family/wifi",
+                summary="Share a secret or folder", usage="[options] PATH", arity=ONE, formats=True,
+                flags=(*_HOLDER, Flag("level", "string", "reader, editor or writer.", default="reader"), _DRY_RUN)),
+        Command("convert", convert, "Replaces the policies that the web UI of earlier releases generated with "
+                "grants.\n\n    $ caveau grant convert -user=ann",
+                summary="Convert generated policies to grants", formats=True, flags=(*_HOLDER, _DRY_RUN)),
+        Command("list", list_, "Lists all grants, those for a path, or those of a user or group.\n\n"
+                "    $ caveau grant list secret/family/",
+                summary="List grants", usage="[options] [PATH]", arity=Arity(0, 1), formats=True, flags=_HOLDER),
+        Command("remove", remove, "Removes a grant.\n\n    $ caveau grant remove -user=ann secret/family/wifi",
+                summary="Remove a grant", usage="[options] PATH", arity=ONE, formats=True, flags=(*_HOLDER, _DRY_RUN)),
+    ),
+)  # fmt: skip

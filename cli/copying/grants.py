@@ -1,0 +1,155 @@
+"""Copies KV grants: as grants if the new server has them, and otherwise as one policy for each entity or group.
+
+A policy never allows more than the grants did. What policy syntax cannot express is left out and reported.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from functools import partial
+
+from ...framework.errors import CaveauError
+from ...server.policy import parse_policy
+from ...server.policy.kv_grants import (
+    V1_ENDPOINTS,
+    V2_ENDPOINTS,
+    WRITER,
+    KvGrant,
+    MountGrants,
+    is_folder,
+    parent_folders,
+    reduces,
+)
+from ...server.policy.paths import PathRules, has_wild_segment, specificity
+from .servers import Mount, NotCopied, Servers
+
+_ONLY_IN_CAVEAU = ("detailed-metadata/", "deleted/", "restore/")
+_POLICY_SYNTAX = re.compile(r"\*|\{\{|\$\{")
+_TEMPLATE_AND_REST = re.compile(r"\{\{.*", re.DOTALL)
+
+Rules = dict[str, list[str]]
+"""Capabilities by the path of a policy rule."""
+
+
+async def copy_grants(servers: Servers, mounts: Iterable[Mount]) -> None:
+    """Call this after the identities were copied. ``mounts`` are those that exist on the new server."""
+    if "sys/grants/entity/name" not in (await servers.description()).lists():
+        return
+    kv_mounts = [mount for mount in mounts if mount.kind == "kv"]
+    has_grants = servers.known is not None and "sys/grants/entity/name" in servers.known.lists()
+    holders = [f"{kind}/name/{name}" for kind in ("entity", "group")
+               for name in await servers.names(f"sys/grants/{kind}/name")]  # fmt: skip
+    restrictions = {} if has_grants or not holders else await _restricting_rules(servers)
+
+    async def paths() -> AsyncIterator[str]:
+        for holder in holders:
+            yield f"sys/grants/{holder}"
+
+    await servers.each(partial(_copy, servers, kv_mounts, None if has_grants else restrictions), paths())
+
+
+async def _copy(servers: Servers, mounts: list[Mount], restrictions: Mapping[str, str] | None, path: str) -> None:
+    """Copy the grants of one entity or group. With ``restrictions`` (see ``_restricting_rules``), write a policy."""
+    if servers.missing_denials:
+        raise NotCopied(f"its grants could allow more without {servers.missing_denials[0]}")
+    levels: dict[str, str] = (await servers.old.read(path) or {}).get("grants") or {}
+    grants = [
+        KvGrant(mount.path, full_path[len(mount.path) + 1 :], level)
+        for full_path, level in levels.items()
+        for mount in mounts
+        if full_path.startswith(f"{mount.path}/")
+    ]
+    if restrictions is None:
+        wanted = {"grants": {f"{grant.mount}/{grant.path}": grant.level for grant in grants}}
+        if grants and wanted != await servers.present(path):
+            await servers.send(path, wanted)
+        return
+    rules: Rules = {}
+    for mount in mounts:
+        with servers.noting(path):
+            own = [grant for grant in grants if grant.mount == mount.path]
+            rules |= _checked(_rules(_expressible(servers, path, own), mount), restrictions)
+    if rules:
+        await _attach(servers, path.replace("sys/grants/", "identity/", 1), rules)
+
+
+def _expressible(servers: Servers, holder_path: str, grants: list[KvGrant]) -> list[KvGrant]:
+    """Return the grants of one mount whose paths are literal in a policy too, and report the others."""
+    literal = [grant for grant in grants if _is_literal(f"{grant.mount}/{grant.path}")]
+    for grant in sorted({*grants} - {*literal}, key=lambda grant: grant.path):
+        problem = f"a policy cannot express the literal path {grant.mount}/{grant.path}"
+        if reduces(MountGrants(literal, grant.mount).level(grant.path), grant.level):
+            raise NotCopied(f"{problem}, whose grant restricts another one. No grants in {grant.mount}/ were copied")
+        servers.report(holder_path, f"{problem}, so its grant was not copied")
+    return literal
+
+
+def _is_literal(path: str) -> bool:
+    return not (_POLICY_SYNTAX.search(path) or has_wild_segment(path))
+
+
+def _rules(grants: list[KvGrant], mount: Mount) -> Rules:
+    rules: Rules = {}
+    endpoints = V2_ENDPOINTS if mount.version == "2" else V1_ENDPOINTS
+    own = MountGrants(grants, mount.path)
+    for endpoint, by_level in endpoints.items():
+        if endpoint in _ONLY_IN_CAVEAU:
+            continue
+        prefix = f"{mount.path}/{endpoint}"
+        for grant in grants:
+            # Vault has no scan, and a rule for "a" would also allow listing the folder "a/".
+            allowed = by_level.get(grant.level, frozenset()) - {"scan", "" if is_folder(grant.path) else "list"}
+            parents = parent_folders(grant.path)
+            inherited = by_level.get(own.level(parents[-1]), frozenset()) if parents else frozenset[str]()
+            if allowed or inherited:
+                rules[prefix + grant.path + "*" * is_folder(grant.path)] = sorted(allowed) or ["deny"]
+            if grant.level == WRITER and "list" in inherited:  # Vault cannot hide single keys in a list
+                rules[prefix + parents[-1]] = ["deny"]
+    return rules
+
+
+async def _restricting_rules(servers: Servers) -> dict[str, str]:
+    """Return the names of the old server's policies by the paths of their rules that restrict requests."""
+    restrictions = {}
+    for name in await servers.names("sys/policies/acl"):
+        text = (await servers.old.read(f"sys/policies/acl/{name}") or {}).get("policy", "") if name != "root" else ""
+        try:
+            rules = parse_policy(name, text).rules if text else ()
+        except CaveauError as error:
+            raise NotCopied(f"the policy {name} cannot be checked for restrictions: {error}") from None
+        for rule in rules:
+            denies = "deny" in rule.capabilities or not rule.capabilities
+            limits = rule.min_wrapping_ttl or rule.max_wrapping_ttl or rule.pagination_limit
+            if denies or limits or rule.allowed or rule.denied or rule.required or rule.factors:
+                restrictions[rule.path] = name
+    return restrictions
+
+
+def _checked(rules: Rules, restrictions: Mapping[str, str]) -> Rules:
+    """Raise NotCopied if a rule would take priority over a restricting one, which a grant never does."""
+    for restricting, policy in restrictions.items():
+        for path in _overriding(rules, restricting):
+            raise NotCopied(f'a rule for {path} would override the restricting rule "{restricting}" of policy {policy}')
+    return rules
+
+
+def _overriding(rules: Rules, restricting: str) -> Iterator[str]:
+    pattern = _TEMPLATE_AND_REST.sub("*", restricting)  # a template may have any value
+    matcher = PathRules({pattern: True})
+    for path, capabilities in rules.items():
+        if capabilities == ["deny"] or path == restricting:  # rules for the same path are merged
+            continue
+        overlaps = any(matcher.below(path[:-1])) if path.endswith("*") else matcher.find(path)
+        if overlaps and specificity(path) > specificity(pattern):
+            yield path
+
+
+async def _attach(servers: Servers, holder_path: str, rules: Rules) -> None:
+    holder = await servers.present(holder_path)
+    name = f"grant-{holder['id']}"
+    # JSON, so that quotes in a name are escaped and stay part of the path
+    document = {"path": {path: {"capabilities": capabilities} for path, capabilities in sorted(rules.items())}}
+    await servers.update(f"sys/policies/acl/{name}", {"policy": json.dumps(document, ensure_ascii=False, indent=2)})
+    await servers.update(holder_path, {"policies": sorted({*(holder.get("policies") or ()), name})})

@@ -1,0 +1,52 @@
+"""KV grants in declarative configuration."""
+
+from __future__ import annotations
+
+from caveau.server.apply.exporting import Exporter
+from caveau.server.apply.permissions import check_files
+
+from .applying import Counting
+
+BASE = """
+sys/mounts/shop: {type: kv-v2}
+identity/entity/name/entity_0123abcd: {}
+identity/group/name/web: {}
+"""
+GRANTS = """
+sys/grants/entity/name/entity_0123abcd:
+  grants: {shop/: editor, shop/taxes/: reader}
+sys/grants/group/name/web:
+  grants: {"shop/+/": writer}
+"""
+TESTS = """
+tests:
+  identity/entity/name/entity_0123abcd: {can: {delete: shop/db}, cannot: {delete: shop/taxes/2026}}
+  identity/group/name/web: {can: {create: shop/+/a}, cannot: {create: shop/a/a}}
+"""
+
+
+async def test_grants_are_applied_exported_and_pruned(home):
+    home.file("base.yaml", BASE + "owns: [sys/grants]\n").file("grants.yaml", GRANTS)
+    await home.apply()
+    assert await home.plan() == []
+    exported = await Exporter(Counting(home.server)).files()
+    assert exported["grants"] == {
+        "sys/grants/entity/name/entity_0123abcd": {"grants": {"shop/": "editor", "shop/taxes/": "reader"}},
+        "sys/grants/group/name/web": {"grants": {"shop/+/": "writer"}},
+    }
+    assert "identity/entity/name/entity_0123abcd" in exported["identity"]
+    home.file("grants.yaml", "sys/grants/group/name/web: {grants: {shop/db: reader}}")
+    await home.apply()
+    assert await home.read("sys/grants/group/name/web") == {"grants": {"shop/db": "reader"}}
+    assert await home.list("sys/grants/entity/name") == []
+
+
+async def test_a_holder_without_grants_needs_no_change(home):
+    home.file("base.yaml", BASE + "sys/grants/group/name/web: {grants: {}}")
+    await home.apply()
+    assert await home.plan() == []
+
+
+async def test_permission_tests_include_grants(home):
+    home.file("all.yaml", BASE + GRANTS + TESTS)
+    assert await check_files(await home.load()) == 4
