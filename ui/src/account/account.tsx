@@ -22,7 +22,6 @@ export function Account(): JSX.Element {
           login ? (
             <>
               <OwnPassword login={login} issued={issued} changed={() => setRound(round + 1)} />
-              <OwnSecondFactor />
               <Devices login={login} own={issued} round={round} />
             </>
           ) : isElsewhere ? (
@@ -35,6 +34,7 @@ export function Account(): JSX.Element {
           ) : null
         }
       </Loaded>
+      <OwnSecondFactor />
       <OwnToken />
     </>
   );

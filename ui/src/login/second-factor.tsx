@@ -1,9 +1,12 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { ask, isStatus } from "../api";
+import { RecoveryCodes } from "../account/recovery-codes";
+import { type Answer, ask, isStatus } from "../api";
 import { Choice } from "../parts/choice";
 import { Field } from "../parts/field";
 import { Form } from "../parts/form";
+import { Loaded, useLoaded } from "../parts/loaded";
+import { AppKey, type Key } from "../people/app-key";
 import { begin, type Factor, type Waiting } from "./waiting";
 
 const title = (factor: Factor): string => factor.name || factor.type;
@@ -15,7 +18,7 @@ function explained(error: Error, withCode: boolean): Error {
   return new Error(
     withCode
       ? "This code was not accepted. Try the next one, in half a minute. Is the clock of your phone right? If you have " +
-          "lost the app, whoever manages this server can end it, on your page under People."
+          "lost the phone, use a recovery code, or ask an administrator to remove your authenticator."
       : "The login was not confirmed. Try again.",
   );
 }
@@ -27,11 +30,32 @@ interface Props {
   done?: () => Promise<void>;
 }
 
+interface Enrollment extends Key {
+  recovery_codes: string[];
+}
+
+/** Generate a key for this login, if it requires an authenticator that the user has not set up yet. */
+async function enroll({ constraints, request, namespace }: Waiting): Promise<Enrollment | null> {
+  const factor = constraints.flat().find((each) => each.self_enrollment_enabled);
+  if (!factor) return null;
+  const body = { mfa_request_id: request, mfa_method_id: factor.id };
+  return (await ask<Enrollment>("POST", "identity/mfa/login-enrollment", body, { token: "", namespace })).data;
+}
+
 /** Asks for the second factor of a login. */
 export function SecondFactor({ waiting, cancel, done }: Props): JSX.Element {
+  const enrollment = useLoaded(() => enroll(waiting), [waiting.request]);
+  /** A completed login, whose session begins when the user has saved the new recovery codes. */
+  const [completed, setCompleted] = useState<Answer | null>(null);
+  const [recovering, setRecovering] = useState(false);
   const [chosen, setChosen] = useState(() => waiting.constraints.map(([first]) => first?.id ?? ""));
   const [codes, setCodes] = useState<Record<string, string>>({});
   const factors = waiting.constraints.map((any, place) => any.find(({ id }) => id === chosen[place]));
+  const finish = async (answer: Answer): Promise<void> => {
+    begin(answer, waiting.namespace, waiting);
+    await done?.();
+  };
+  const enrolls = factors.some((factor) => factor?.self_enrollment_enabled);
   const validate = async (): Promise<void> => {
     const payload = factors.flatMap((factor) =>
       factor ? [[factor.id, factor.uses_passcode ? [codes[factor.id]?.trim()] : []]] : [],
@@ -44,11 +68,31 @@ export function SecondFactor({ waiting, cancel, done }: Props): JSX.Element {
         factors.some((factor) => factor?.uses_passcode),
       );
     });
-    begin(answer, namespace, waiting);
-    await done?.();
+    if (enrolls) setCompleted(answer);
+    else await finish(answer);
   };
+  if (completed && enrollment.value)
+    return <RecoveryCodes codes={enrollment.value.recovery_codes} done={() => finish(completed)} />;
+  // Phones show only digits for a TOTP code, but a recovery code has letters.
+  const recover = { label: "Use a recovery code", action: async () => setRecovering(true) };
+  const mayRecover = !recovering && !enrolls && factors.some((factor) => factor?.type === "totp");
   return (
-    <Form action={validate} submit="Log in" cancel={cancel}>
+    <Form action={validate} submit="Log in" cancel={cancel} more={mayRecover ? [recover] : []}>
+      {enrolls ? (
+        <Loaded of={enrollment}>
+          {(key) =>
+            key ? (
+              <>
+                <p>
+                  This login requires two-factor authentication. Scan this with an authenticator app, or{" "}
+                  <a href={key.url}>open it there</a> on this phone.
+                </p>
+                <AppKey of={key} />
+              </>
+            ) : null
+          }
+        </Loaded>
+      ) : null}
       {waiting.constraints.map((any, place) => {
         const factor = factors[place];
         return (
@@ -63,11 +107,11 @@ export function SecondFactor({ waiting, cancel, done }: Props): JSX.Element {
             ) : null}
             {factor?.uses_passcode ? (
               <Field
-                label={`Code for ${title(factor)}`}
+                label={`${recovering && factor.type === "totp" ? "Recovery code" : "Code"} for ${title(factor)}`}
                 required
                 autofocus={place === 0}
                 autocomplete="one-time-code"
-                inputMode="numeric"
+                inputMode={recovering ? "text" : "numeric"}
                 value={codes[factor.id] ?? ""}
                 onText={(code) => setCodes({ ...codes, [factor.id]: code })}
               />

@@ -8,6 +8,8 @@ export interface Factor {
   type: string;
   name?: string;
   uses_passcode?: boolean;
+  /** The user has no key for this method yet, and can set one up during the login. */
+  self_enrollment_enabled?: boolean;
 }
 
 /** A login that waits for a second factor. Of each list in ``constraints``, one factor is needed. */

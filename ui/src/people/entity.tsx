@@ -14,6 +14,7 @@ import { Grants } from "./grants";
 import { hasPassword, lasting, loginOf, removePerson } from "./login";
 import { type Alias, called, type Entity, type Group, login } from "./records";
 import { Rights } from "./rights";
+import { EntityTwoFactor } from "./two-factor";
 
 /** ``kept``: the logins that stay. */
 function whatEnds(entity: Entity, kept: Alias[]): string {
@@ -64,6 +65,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
                 )
               }
             >
+              {entity.aliases?.length ? <EntityTwoFactor entity={entity} /> : null}
               {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
             </Title>
             <Aliases entity={entity} changed={found.reload} />

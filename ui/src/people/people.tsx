@@ -1,6 +1,7 @@
 import { Plus, UserPlus, Users } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { allStatuses } from "../account/two-factor";
 import { listed } from "../api";
 import { permissions } from "../may";
 import { Badge } from "../parts/badge";
@@ -14,6 +15,7 @@ import { link } from "../place";
 import { NewNamed } from "./new-named";
 import { NewPerson } from "./new-person";
 import { called, type Entity, type Group, login } from "./records";
+import { RequireTwoFactor, TwoFactorBadge } from "./two-factor";
 
 const PATHS = ["identity/entity", "identity/group", "identity/entity-alias", "sys/policies/acl/new"];
 
@@ -21,17 +23,18 @@ const PATHS = ["identity/entity", "identity/group", "identity/entity-alias", "sy
 export function People(): JSX.Element {
   const [adding, setAdding] = useState<"" | "person" | "entity" | "group">("");
   const found = useLoaded(async () => {
-    const [entities, groups, may] = await Promise.all([
+    const [entities, groups, may, twoFactor] = await Promise.all([
       listed<Entity>("identity/entity/id"),
       listed<Group>("identity/group/id"),
       permissions(...PATHS),
+      allStatuses(),
     ]);
     const name = (id: string): string => {
       const each = entities.key_info?.[id];
       return each ? called(each) : id;
     };
     entities.keys.sort((one, other) => name(one).localeCompare(name(other)));
-    return { entities, groups, may };
+    return { entities, groups, may, twoFactor };
   }, []);
   const close = (): void => setAdding("");
   const may = found.value?.may;
@@ -47,7 +50,7 @@ export function People(): JSX.Element {
         {found.value?.entities.keys.length ? add : null}
       </Title>
       <Loaded of={found}>
-        {({ entities, groups, may }) => (
+        {({ entities, groups, may, twoFactor }) => (
           <>
             {entities.keys.length ? (
               <LongList label="People and programs" items={entities.keys}>
@@ -61,6 +64,7 @@ export function People(): JSX.Element {
                       facts={logins ? `Logs in as ${logins}` : "Has no login"}
                       to={link("entity", id)}
                     >
+                      {logins ? <TwoFactorBadge status={twoFactor[id]} /> : null}
                       {each?.disabled ? <Badge kind="bad">disabled</Badge> : null}
                     </Item>
                   );
@@ -98,6 +102,7 @@ export function People(): JSX.Element {
                 <p class="quiet">There is no group. With one, several people get the same rights.</p>
               )}
             </section>
+            <RequireTwoFactor changed={found.reload} />
           </>
         )}
       </Loaded>

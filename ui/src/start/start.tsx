@@ -8,6 +8,7 @@ import { Ending } from "./ending";
 import { Favourites } from "./favourites";
 import { Health } from "./health";
 import { News } from "./news";
+import { OfferTwoFactor } from "./offer-two-factor";
 
 /** What a person wants first: a secret, and whether anything needs care. */
 export function Start(): JSX.Element {
@@ -23,6 +24,7 @@ export function Start(): JSX.Element {
             <div class="cards tall-first">
               <News kvs={found} />
               <Ending />
+              <OfferTwoFactor />
               <Health />
             </div>
           </Search>

@@ -1,0 +1,124 @@
+"""Two-factor authentication in the web UI."""
+
+from __future__ import annotations
+
+import time
+from urllib.parse import parse_qs, urlsplit
+
+import hvac
+import pytest
+from caveau.framework.totp import Totp
+from caveau.tests.clients.conftest import log_in, log_out, openid_provider
+from caveau.tests.peers import caveau_server
+from caveau.tests.waiting import until
+
+pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+
+
+@pytest.fixture(scope="module")
+def server():
+    with caveau_server() as running:
+        yield running
+
+
+@pytest.fixture
+def client(server):
+    client = hvac.Client(url=server.address, token=server.token)
+    yield client
+    client.adapter.close()
+
+
+def scanned_code(page):
+    """The current code of the key that the page shows."""
+    page.sees("Scan this with")
+    url = page.run("return document.querySelector('a[href^=otpauth]').href")
+    app = Totp(parse_qs(urlsplit(url).query)["secret"][0])
+    return app.code(app.counter(time.time()))
+
+
+def saved_codes(page):
+    page.sees("They are shown only now")
+    codes = page.run("return document.querySelector('form pre').textContent").split()
+    page.click("I have saved the codes")
+    return codes
+
+
+def test_an_administrator_turns_it_on_loses_the_phone_and_turns_it_off(chromium, accessible, server, client):
+    client.sys.enable_auth_method("userpass", config={"listing_visibility": "unauth"})
+    client.sys.create_or_update_policy("admin", 'path "*" { capabilities = ["read", "update", "list", "sudo"] }')
+    client.auth.userpass.create_or_update_user("admin", "p", policies="admin")
+
+    def enter_password():
+        log_out(chromium, server)
+        chromium.fill("User name", "admin")
+        chromium.fill("Password", "p")
+        chromium.click("Log in")
+
+    enter_password()
+    chromium.click("Turn on two-factor authentication")
+    chromium.sees("2FA off")
+    chromium.click("Set up an app")
+    chromium.fill("Code that the app shows", scanned_code(chromium))
+    accessible()
+    chromium.click("Done")
+    codes = saved_codes(chromium)
+    chromium.sees("You have 10 unused recovery codes")
+    accessible()
+
+    enter_password()
+    chromium.click("Use a recovery code")
+    chromium.fill("Recovery code for authenticator", codes[0])
+    chromium.click("Log in")
+    chromium.click("People")
+    chromium.sees("2FA on")
+    accessible()
+    chromium.run("location.hash = '#/account'")
+    chromium.click("Replace the app")
+    chromium.fill("Code that the app shows", scanned_code(chromium))
+    chromium.fill("Code from your current app, or a recovery code", codes[1])
+    chromium.click("Done")
+    codes = saved_codes(chromium)
+    chromium.click("Turn off")
+    chromium.fill("Code from your current app, or a recovery code", codes[0])
+    chromium.click("Turn it off")
+    chromium.sees("2FA off")
+
+
+def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chromium, accessible, server, client, node):
+    back = f"{server.address}/ui/vault/auth/oidc/oidc/callback"
+    with openid_provider(node, back) as issuer:
+        client.sys.enable_auth_method("oidc", description="House account", config={"listing_visibility": "unauth"})
+        secret = {"oidc_client_id": "caveau", "oidc_client_secret": "the secret of caveau"}
+        client.write("auth/oidc/config", oidc_discovery_url=issuer, default_role="people", **secret)
+        client.write("auth/oidc/role/people", user_claim="sub", allowed_redirect_uris=back)
+
+        def go_to_provider():
+            log_out(chromium, server)
+            chromium.choose("House account")
+            chromium.click("Log in")
+
+        go_to_provider()
+        chromium.sees("Sign-in")
+        chromium.run("for (const name of ['login', 'password']) document.querySelector(`[name=${name}]`).value = 'ada'")
+        chromium.click("Sign-in")
+        chromium.click("Continue")
+        chromium.click("oidc-ada")
+        chromium.sees("your identity provider is responsible for the second factor")
+
+        log_in(chromium, server)
+        chromium.click("People")
+        chromium.sees("Require it for oidc/")
+        chromium.run(
+            "[...document.querySelectorAll('label')].find((each) => /for oidc/.test(each.textContent)).click()"
+        )
+        until(lambda: client.read("identity/mfa/login-enforcement/two-factor-required"))
+        chromium.sees("2FA not set up")
+
+        go_to_provider()  # which still knows the user
+        chromium.fill("Code for authenticator", scanned_code(chromium))
+        accessible()
+        chromium.click("Log in")
+        assert len(saved_codes(chromium)) == 10
+        chromium.click("oidc-ada")
+        chromium.sees("2FA on")
+        assert "Turn off" not in chromium.text
