@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NoReturn
 
 from ...framework import Response
-from ...framework.errors import CaveauError, MultipleErrors, PermissionDenied
+from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework.routes import Route
 from ...framework.slices import Slices
 from ...framework.storage import ReadView
@@ -68,6 +68,8 @@ def authorize(req: CoreRequest, route: Route) -> Decision:
     req.decision = decision
     if decision.pagination_limit and _is_unlimited(incoming.data.get("limit")):
         req.data = {**incoming.data, "limit": decision.pagination_limit}
+    if decision.filter_before_paging:
+        req.data = {name: value for name, value in req.data.items() if name not in ("after", "limit")}
     return decision
 
 
@@ -115,8 +117,20 @@ async def filter_keys(req: CoreRequest, filter_path: str, response: Response) ->
         await slices.next()
         if not await _denied_in_another_spelling(req, fill_filter_path(filter_path, req.acl_path, key)):
             visible.append(key)
+    if req.decision is not None and req.decision.filter_before_paging:
+        visible = _requested_page(visible, req.incoming.data, req.decision.pagination_limit)
     hidden = frozenset(data["keys"]).difference(visible)
     response.data = {field: _without(hidden, value) for field, value in data.items()}
+
+
+def _requested_page(keys: list[str], data: Mapping[str, Any], default_limit: int) -> list[str]:
+    """Apply the parameters ``after`` and ``limit`` to a sorted list. Raises InvalidRequest."""
+    try:
+        limit = INT.parse(data.get("limit") or 0) or default_limit
+    except ValueError:
+        raise InvalidRequest("limit must be an integer") from None
+    after = str(data.get("after") or "")
+    return [key for key in keys if key > after][: limit if limit > 0 else None]
 
 
 async def _denied_in_another_spelling(req: CoreRequest, acl_path: str) -> bool:

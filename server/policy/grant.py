@@ -26,7 +26,8 @@ class Decision:
     the rule grants sudo; the caller knows whether the route requires it. ``path`` and ``policies`` identify the rule
     and policies behind the decision, and ``reason`` explains a denial. These are for the audit log and operators, not
     for the client. ``pagination_limit`` (0: none) is the default ``limit`` of a list request. ``filter_path`` is for
-    ``ACL.visible``. ``control`` has the required approvals, or None.
+    ``ACL.visible``. ``control`` has the required approvals, or None. With ``filter_before_paging``, ``after`` and
+    ``limit`` apply to the filtered list, because otherwise the boundaries of pages would reveal the hidden keys.
     """
 
     allowed: bool
@@ -39,6 +40,7 @@ class Decision:
     pagination_limit: int = 0
     filter_path: str = ""
     control: Control | None = None
+    filter_before_paging: bool = False
 
 
 class Grant:

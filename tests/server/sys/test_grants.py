@@ -176,6 +176,21 @@ async def test_introspection_and_search_understand_grants(server, ann):
     assert (await call("read", "search"))["keys"] == ["v2/family/kids/school"]
 
 
+@pytest.mark.parametrize("endpoint", ["metadata", "detailed-metadata"])
+async def test_pages_of_a_list_do_not_reveal_hidden_names(server, ann, endpoint):
+    await server.put(*(f"hall/{name}" for name in "abcde"))
+    await server.grant("ann", {"v2/hall/b": "reader", "v2/hall/d": "reader"})
+    for page, keys in (
+        ({"limit": 1}, ["b"]), ({"after": "b", "limit": "1"}, ["d"]), ({"after": "d"}, []), ({"after": "z"}, []),
+        ({"limit": -1}, ["b", "d"]),
+    ):  # fmt: skip
+        assert (await server.call("list", f"v2/{endpoint}/hall/", page, ann)).data["keys"] == keys
+    with pytest.raises(InvalidRequest):
+        await server.call("list", f"v2/{endpoint}/hall/", {"limit": "x"}, ann)
+    await server.policy("ann", f'path "v2/{endpoint}/*" {{ capabilities = ["patch"] pagination_limit = 1 }}')
+    assert (await server.call("list", f"v2/{endpoint}/hall/", {}, ann)).data["keys"] == ["b"]
+
+
 async def move(server, source, target, token=None):
     return await server.call("update", "sys/move", {"from": source, "to": target}, token)
 
