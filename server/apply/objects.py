@@ -97,6 +97,20 @@ class Plain:
         await self.api.delete(self.place)
 
 
+class Entity(Plain):
+    """An entity. Deleting it only makes its tokens invalid, so they are revoked first, together with their leases."""
+
+    async def delete(self) -> None:
+        if (shown := await self.read()) is not None:
+            try:
+                await self.api.write(f"identity/entity/id/{shown['id']}/sessions/revoke", {"all": True})
+            except Refused as error:
+                # Vault and earlier releases lack the route, and a token that could delete entities there still can.
+                if not error.unsupported and error.status != 403:
+                    raise
+        await super().delete()
+
+
 class Beside(Plain):
     """Settings that the server shows with their object: ``transit/keys/NAME/config``."""
 

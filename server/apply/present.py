@@ -11,7 +11,7 @@ from .api import Api
 from .compare import same
 from .description import Description
 from .entry import Data, Entry, FolderError
-from .objects import Beside, Grants, Mount, Numbered, Once, Plain, Secret
+from .objects import Beside, Entity, Grants, Mount, Numbered, Once, Plain, Secret
 
 _TABLES: Final = ("sys/mounts/", "sys/auth/", "sys/audit/")
 _OF_KV2: Final = re.compile(r"config|(data|metadata|detailed-metadata|delete|undelete|destroy|subkeys)(/.*)?")
@@ -97,6 +97,8 @@ class Present:
             return Once(self.api, path, path)
         if kind == "transit" and re.fullmatch("keys/[^/]+/config", rest):
             return Beside(self.api, path)
+        if path.startswith("identity/entity/name/"):
+            return Entity(self.api, path, path)
         return Plain(self.api, path, f"{'auth/' if point.startswith('auth/') else ''}{kind}/{rest}")
 
     async def filled(self, fields: Mapping[str, Any]) -> Data:

@@ -150,6 +150,14 @@ async def test_nothing_is_remembered_of_what_was_deleted(home: Home):
     assert await log_in(home, "hunter2")
 
 
+async def test_deleting_an_entity_revokes_its_tokens(home: Home):
+    await home.file("people.yaml", PEOPLE).file("owned.yaml", "owns: identity/entity/name").apply()
+    login = await home.server.call("update", "auth/userpass/login/ann", {"password": "hunter2"}, token="")
+    without = PEOPLE[: PEOPLE.index("identity/entity/name")]
+    assert await home.file("people.yaml", without).apply() == ["delete identity/entity/name/ann"]
+    assert not await home.server.alive(login.auth["client_token"])
+
+
 async def test_secrets_that_require_their_version(home: Home):
     home.file("a.yaml", "sys/mounts/kv: {type: kv-v2}\nkv/config: {cas_required: true}\nkv/a: {b: 1}")
     await home.apply()
