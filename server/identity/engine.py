@@ -5,13 +5,16 @@ from __future__ import annotations
 from .aliases import AliasRoutes
 from .entities import EntityRoutes
 from .groups import GroupRoutes
+from .invitations import InvitationRoutes
 from .lost_phone import LostPhoneRoutes
 from .merge import MergeRoutes
 from .mfa.enforcements import EnforcementRoutes
 from .mfa.methods import MethodRoutes
 from .mfa.self_service import SelfServiceRoutes
+from .offboarding import OffboardingRoutes
 from .oidc import OidcRoutes
 from .sessions import SessionRoutes
+from .users import UserRoutes
 
 
 class IdentityEngine(
@@ -19,11 +22,14 @@ class IdentityEngine(
     EnforcementRoutes,
     EntityRoutes,
     GroupRoutes,
+    InvitationRoutes,
     LostPhoneRoutes,
     MergeRoutes,
     MethodRoutes,
+    OffboardingRoutes,
     OidcRoutes,
     SelfServiceRoutes,
     SessionRoutes,
+    UserRoutes,
 ):
     help = "The owners of tokens: entities, the aliases with which they log in, and their groups."

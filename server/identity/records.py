@@ -125,6 +125,17 @@ class Group(StoredRecord):
 
 
 @dataclass(frozen=True, slots=True)
+class Invitation(StoredRecord):
+    """The pending invitation of an entity. ``password`` is the random password of the user until it is accepted."""
+
+    token_hash: str
+    mount_accessor: str
+    username: str
+    password: str = field(repr=False)
+    expire_time: float
+
+
+@dataclass(frozen=True, slots=True)
 class Profile:
     """The data about a token's entity that a request needs. It also provides the values for policy templates.
 

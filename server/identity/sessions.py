@@ -116,7 +116,7 @@ async def other_sessions(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
     Logins that are waiting for MFA validation are discarded at the commit, since they would become new sessions.
     """
     req.on_commit(partial(req.tenant.namespaces.mfa.logins.discard, {entity.id, *entity.merged}))
-    current = await _lineage(req)
+    current = await caller_lineage(req)
     return [session for session in await sessions_of(req, entity) if session.key not in current]
 
 
@@ -154,7 +154,7 @@ async def _revoke(req: CoreRequest, sessions: Sequence[TokenEntry]) -> None:
     req.after_commit.append(finish)
 
 
-async def _lineage(req: CoreRequest) -> set[str]:
+async def caller_lineage(req: CoreRequest) -> set[str]:
     """Return the keys of the caller's token and its ancestors. Revoking any of them would revoke the caller."""
     keys, token, slices = {req.caller.key}, req.token, Slices()
     while token is not None and token.parent:
@@ -196,7 +196,7 @@ async def _own_entity(req: CoreRequest, lease_op: str, lease_path: str) -> Entit
 
 
 async def _listing(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response:
-    current = await _lineage(req)
+    current = await caller_lineage(req)
     described = [
         {
             "accessor": session.accessor,

@@ -13,6 +13,7 @@
     identity/group-alias-name/<accessor>/<hash>    id of the group with an alias of this name on this mount
     identity/entity-grants/<mount uuid>/<id>       marks an entity that has KV grants in this mount
     identity/group-grants/<mount uuid>/<id>        the same for a group
+    identity/invitation/<id>                       the pending Invitation of an entity
     identity/mfa/...                               login MFA, see mfa/store.py
 
 Names are not case-sensitive. Their keys are hashes, so that names can have any length and any characters.
@@ -25,6 +26,7 @@ from dataclasses import replace
 
 from ...framework.clock import Clock
 from ...framework.errors import PermissionDenied
+from ...framework.folder import Folder
 from ...framework.messages import NOTHING
 from ...framework.storage import ReadView, View
 from ...storage.store import Store, Watch, unchanged
@@ -32,7 +34,7 @@ from ...storage.transaction import on_commit
 from ..mounts.mounts import MountEntry
 from .directory import Directory, GroupStore
 from .mfa.store import MfaStore
-from .records import EXTERNAL, Alias, Entity, Profile, new_id
+from .records import EXTERNAL, Alias, Entity, Invitation, Profile, new_id
 
 _REMEMBERED = 2000  # number of cached profiles; each also caches a part of its tokens' ACLs
 
@@ -64,6 +66,7 @@ class IdentityStore:
         prefix = f"{prefix}identity/"
         self.entities = Directory(prefix, "entity", "alias", Entity)
         self.groups = GroupStore(prefix)
+        self.invitations = Folder(f"{prefix}invitation/", Invitation)
         self._merged = f"{prefix}merged/"
         self._clock = clock
         self.on_creation: Callable[[MountEntry], None] = lambda mount: None
@@ -178,6 +181,7 @@ class IdentityStore:
         await self.mfa.move_secrets(view, entity.id)
         for id_ in await self.groups.of_entity(view, entity.id):
             await self.groups.leave(view, id_, entity.id)
+        self.invitations.delete(view, entity.id)
         self.entities.remove(view, entity)
 
     async def merge(self, view: View, into: Entity, other: Entity, kept: Iterable[Alias]) -> Entity:

@@ -19,7 +19,7 @@ from ...framework.storage import ReadView, View
 from ...storage.prefix import PrefixView
 from ...storage.store import ATTEMPTS as RERUNS
 from ...storage.store import Transaction
-from ..expiry.lease_index import LeaseIndex, escape
+from ..expiry.lease_index import LeaseIndex, escape, unescape
 from ..expiry.ttl import Lifetime
 from ..mounts.layout import prefix_of
 from ..mounts.mounts import Mount
@@ -67,6 +67,11 @@ class Leases:
         now = self._tenant.clock.time()
         shown = described(id_, found.path, issued, found.expire_time, found.last_renewal, found.renewable, now)
         return shown | {name: text for name, text in more.items() if text}
+
+    async def owned_by(self, view: ReadView, token_key: str, limit: int) -> list[tuple[str, str]]:
+        """Return the namespace ID and the lease ID of up to ``limit`` leases of a token."""
+        pointers = (name.partition(".") for name in await view.list(of_token(token_key), limit=limit))
+        return [(namespace_id, unescape(name)) for namespace_id, _, name in pointers]
 
     async def irrevocable(self, limit: int = 0) -> list[LeaseEntry]:
         """Irrevocable leases, at most ``limit`` (0: all)."""

@@ -102,3 +102,17 @@ def answering(data: Mapping[str, Any]) -> Handler:
         return data
 
     return answer
+
+
+def transactional(handler_name: str) -> Handler:
+    """Return a handler that calls the route's own, for a subrequest that writes in ``sys/``.
+
+    The pipeline rejects those by default, because many of them change the running server. Use this only for a handler
+    that has no effect before the commit.
+    """
+
+    async def handle(req: Request, p: Any) -> Any:
+        assert isinstance(req, CoreRequest)
+        return await getattr(req.mount.engine, handler_name)(req, p)
+
+    return handle

@@ -25,6 +25,7 @@ from ..policy import Decision
 from ..requests.further import FurtherRequests, answering
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
+from .who_can import Reader
 
 _MOST = 1000
 _LONGEST_QUERY = 1000
@@ -44,6 +45,9 @@ class SearchParams(Params):
     invalid_names: Annotated[bool, Field(
         "Find only secrets that an earlier release has stored under an invalid name. Rename them with sys/move."
     )] = False  # fmt: skip
+    readable_by: Annotated[str, Field(
+        "Find only secrets that the entity with this ID can read. This needs the permissions of who-can."
+    )] = ""  # fmt: skip
     limit: Annotated[int, Field(f"Find at most this many secrets, up to {_MOST}.")] = 100
 
 
@@ -67,7 +71,12 @@ class SearchRoutes(SystemRoutes):
         words = p.query.lower().split()
         latest = self.clock.time() + p.expires_within if "expires_within" in p.given else None
         found, warnings = list[_Found](), list[str]()
+        reader = await Reader.of(req, p.readable_by) if p.readable_by else None
+        if reader is not None and reader.reaches_child_namespaces():
+            warnings.append("The entity also has permissions in child namespaces, whose secrets are not listed.")
         async for each in _secrets(req, p.folder.strip("/")):
+            if reader is not None and not reader.can_read(each.view.data_path(each.path)):
+                continue
             if latest is not None and (each.expiry is None or each.expiry > latest):
                 continue
             if p.invalid_names and not path_problem("create", each.path):
@@ -125,6 +134,10 @@ class _View:
         self.caller = FurtherRequests(req, point, stored_names=True)
         self._lists: dict[str, Decision | None] = {}  # by folder
         self._reads: dict[str, bool | None] = {}  # by folder; None: each of its paths has to be asked about
+
+    def data_path(self, path: str) -> str:
+        """Return the API path at which clients read the secret with this full name."""
+        return self.point + self.engine.data_path(path.removeprefix(self.point))
 
     def may_enter(self, folder: str) -> bool:
         paths = (self.engine.metadata_path(folder), self.engine.data_path(folder))

@@ -8,11 +8,20 @@ from contextlib import suppress
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, Response, read
-from ...framework.errors import CaveauError, InvalidRequest, PermissionDenied
+from ...framework.errors import (
+    CaveauError,
+    InvalidRequest,
+    NeedsLeader,
+    NotFound,
+    PermissionDenied,
+    UnsupportedPath,
+    existing,
+)
 from ...framework.records import dataclass
-from ...framework.secret_keeper import SecretKeeper
+from ...framework.secret_keeper import SecretKeeper, nothing
 from ...framework.slices import Slices
-from ..mounts.canonical import ResolvedPath, resolve
+from ..identity.sessions import tokens_of
+from ..mounts.canonical import ResolvedPath, resolve, resolve_by_route
 from ..mounts.mounts import Mount
 from ..namespaces.tenant import Tenant
 from ..policy import ACL
@@ -95,6 +104,42 @@ async def _answer(
         warnings.append(f"{hidden} more {what}, but you may not list them.")
     warnings += [f"Not {each['kind']} {each['name']}: {each['why']}" for each in await _known(req, barred)]
     return Response({**shown, "holders": known}, warnings=warnings)
+
+
+@dataclass(frozen=True, slots=True)
+class Reader:
+    """What an entity can read. ``acls`` has one ACL for each set of policies that its tokens and logins have."""
+
+    tenant: Tenant
+    acls: tuple[ACL, ...]
+
+    @classmethod
+    async def of(cls, req: CoreRequest, entity_id: str) -> Reader:
+        """Collect the ACLs of an entity, even if it is disabled. Raises PermissionDenied unless the caller may use
+        who-can and read the entity."""
+        tenant, subrequests = req.tenant, FurtherRequests(req)
+        if not tenant.namespaces.active:  # only the active node can find an entity's tokens
+            raise NeedsLeader
+        await subrequests.ask("read", "sys/internal/acl/who-can", handler=nothing)
+        if not entity_id.replace("-", "").isalnum():
+            raise InvalidRequest("readable_by must be the ID of an entity")
+        await subrequests.ask("read", f"identity/entity/id/{entity_id}", handler=nothing)
+        profile = existing(await tenant.identity.profile(tenant.store, entity_id))
+        policy_sets = {("default",), *(token.policies for token in await tokens_of(req, profile.entity))}
+        for mount in tenant.router:
+            if (alias := profile.aliases.get(mount.entry.accessor)) is not None and "users" in _folders(mount):
+                with suppress(NotFound, UnsupportedPath):
+                    policy_sets.add(_policies((await mount.ask(req.root, "read", f"users/{alias.name}")).data or {}))
+        return cls(tenant, tuple([await tenant.policies.acl(tenant.store, names, profile) for names in policy_sets]))
+
+    def can_read(self, path: str) -> bool:
+        resolved = resolve_by_route(self.tenant.router, "read", path)
+        return any(acl.decide("read", resolved.path, resolved.route, names=resolved.names).allowed for acl in self.acls)
+
+    def reaches_child_namespaces(self) -> bool:
+        own = self.tenant.namespace
+        children = [child.path.removeprefix(own.path) for child in self.tenant.namespaces.below(own, deep=False)]
+        return any(acl.grants_under(path) for acl in self.acls for path in children if path)
 
 
 @dataclass(frozen=True, slots=True)

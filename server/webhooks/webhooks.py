@@ -121,6 +121,16 @@ class Webhooks:
         """Raises NotFound."""
         return existing(self._deliveries.get((namespace.id, name)))
 
+    def owned_by(self, home: Namespace, entity_ids: set[str]) -> list[str]:
+        """Return the full paths of the enabled webhooks that these entities of ``home`` own, in any namespace."""
+        owners = {(entity_id, home.token_id) for entity_id in entity_ids}
+        return [
+            delivery.name
+            for delivery in self._deliveries.values()
+            if (webhook := delivery.webhook).enabled
+            and not owners.isdisjoint({(webhook.entity_id, webhook.home), webhook.creator})
+        ]
+
     async def _disable(self, namespace: Namespace, name: str, id_: str) -> None:
         async def disable(txn: Transaction) -> None:
             webhooks = stored(namespace)

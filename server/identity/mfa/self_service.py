@@ -82,7 +82,7 @@ class SelfServiceRoutes(Engine):
         # The new code is checked first, so that a mistake in it does not count as an attempt to guess the current one.
         secret = confirmed_secret(authenticator.settings, p.key, p.code, self.clock.time())
         if authenticator.secret is None:
-            method_id = await _provision(req)
+            method_id = await provision(req)
         else:
             _verify(req, profile, authenticator, p.current_code)
             method_id = authenticator.method_id
@@ -143,7 +143,7 @@ class SelfServiceRoutes(Engine):
         if accessors or (old and (old.auth_method_types or old.identity_group_ids or old.identity_entity_ids)):
             data: dict[str, Any] = {"auth_method_accessors": sorted(accessors)}
             if old is None:
-                data |= {"mfa_method_ids": [await _provision(req)], "self_enrollment": True}
+                data |= {"mfa_method_ids": [await provision(req)], "self_enrollment": True}
             else:
                 data["mfa_method_ids"] = list(old.mfa_method_ids)
             await subrequests.ask("update", path, data)
@@ -228,7 +228,7 @@ async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement
     return stored
 
 
-async def _provision(req: CoreRequest) -> str:
+async def provision(req: CoreRequest) -> str:
     """Create the self-service method and its enforcement if they are missing, and return the id of the method.
 
     This needs no permission: it only affects users who have a key for the method. A method that merely has the usual

@@ -1,0 +1,215 @@
+"""``identity/entity/id/ID/offboard``: removes a user's access in one operation, and reports what remains.
+
+Everything in the store changes in the request's transaction. Leases can only be revoked after the commit, because they
+involve other systems. The server keeps retrying those that fail, as it does for any revoked token.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from ...framework import Response, update
+from ...framework.errors import (
+    CaveauError,
+    InvalidRequest,
+    NotFound,
+    PermissionDenied,
+    Unavailable,
+    UnsupportedPath,
+    existing,
+)
+from ...framework.secret_keeper import nothing
+from ...framework.slices import Slices
+from ..requests.further import FurtherRequests, transactional
+from ..requests.request import CoreRequest
+from ..tokens.entry import TokenEntry
+from .oidc.assignments import AssignmentRoutes
+from .records import Entity
+from .sessions import (
+    EntityId,
+    caller_lineage,
+    entity_by_id,
+    other_sessions,
+    password_logins,
+    revoke_as_caller,
+    tokens_of,
+)
+
+_MAX_SECRETS: Final = 1000
+_MAX_LEASES: Final = 1000  # for which the response waits
+_LEASE_WAIT_SECONDS: Final = 20.0  # well below the timeout of clients
+_CONCURRENT_REVOCATIONS: Final = 8
+_STILL_PENDING: Final = "its revocation has not finished yet, and continues in the background"
+
+Remaining = list[dict[str, str]]
+"""What was not revoked: its ``kind``, its ``name`` (empty if the caller may not see it) and the ``reason``."""
+
+
+class OffboardingRoutes(AssignmentRoutes):
+    @update("entity/id/{id}/offboard")
+    async def offboard_entity(self, req: CoreRequest, p: EntityId) -> Response:
+        """Delete an entity and its userpass users, revoke its tokens, leases and invitation, and disable its webhooks.
+
+        The response lists what could not be revoked, and the secrets that the entity could read. The caller must also
+        be allowed to delete the entity, and to use auth/token/revoke-accessor.
+        """
+        entity, subrequests = await entity_by_id(req, p.id), FurtherRequests(req)
+        entity_path = f"identity/entity/id/{entity.id}"
+        tokens = await tokens_of(req, entity)
+        lineage = await caller_lineage(req)
+        if req.caller.entity_id in (entity.id, *entity.merged) or any(token.key in lineage for token in tokens):
+            raise InvalidRequest("you cannot offboard yourself, or the entity whose token has created yours")
+        await subrequests.ask("delete", entity_path, handler=nothing)  # fail before the expensive steps
+
+        secrets, warnings = await _readable_secrets(req, entity)
+        leases, complete = await _leases(req, tokens)
+        remaining = await self._applications(req, entity) + await _delete_logins(req, entity)
+        if not complete:
+            remaining.append(
+                _item("lease", "", f"there are more than {_MAX_LEASES}; they are revoked in the background")
+            )
+        webhooks = await _disable_webhooks(req, entity, remaining)
+        sessions = await other_sessions(req, entity)
+        await revoke_as_caller(req, sessions)
+        await subrequests.ask("delete", entity_path)
+
+        # Each lease is reported as pending until it is gone. A wrapped response is stored before that.
+        pending = {lease: _item("lease", _lease_name(req, *lease), _STILL_PENDING) for lease in leases}
+        report: dict[str, Any] = {
+            "disabled_webhooks": webhooks,
+            "name": entity.name,
+            "not_revoked": [*remaining, *pending.values()],
+            "readable_secrets": secrets,
+            "revoked_leases": 0,
+            "revoked_sessions": len(sessions),
+        }
+        req.after_commit.append(partial(_revoke_leases, req, pending, remaining, report))
+        return Response(report, warnings=warnings)
+
+    async def _applications(self, req: CoreRequest, entity: Entity) -> Remaining:
+        """Report the sessions that OIDC clients keep themselves. Authorization codes and access tokens need no step of
+        their own, because they are only accepted while their entity exists."""
+        profile = existing(await req.tenant.identity.profile(req.root, entity.id))
+        subrequests = FurtherRequests(req)
+        reason = "the application may have its own session, and ID tokens stay valid until they expire"
+        return [
+            _item("oidc_client", name if subrequests.may("read", f"identity/oidc/client/{name}") else "", reason)
+            async for name, client in self.oidc.clients.items(req.storage)
+            if await self.is_assigned(req.storage, client, profile)
+        ]
+
+
+def _item(kind: str, name: str, reason: str) -> dict[str, str]:
+    return {"kind": kind, "name": name, "reason": reason}
+
+
+async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str], list[str]]:
+    """Return the secrets that the entity can read and the caller may see, and warnings if that list is incomplete."""
+    # The search runs outside the transaction, which would otherwise conflict with every new secret.
+    outside = replace(req, root=req.tenant.store, after_commit=None)  # type: ignore[arg-type]
+    try:
+        query = {"readable_by": entity.id, "limit": _MAX_SECRETS}
+        found = await FurtherRequests(outside).ask("read", "sys/search", query)
+    except PermissionDenied:
+        needed = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
+        return [], [f"The secrets that this user could read are not listed. That needs {needed}."]
+    return found.data["keys"], list(found.warnings)
+
+
+async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
+    """Delete the entity's userpass users. Returns the logins that remain, and the mounts that issued batch tokens."""
+    subrequests, remaining = FurtherRequests(req), Remaining()
+    with_password = {alias.id for _, alias in password_logins(req, entity)}
+    for mount in req.tenant.router:
+        if (alias := entity.alias_on(mount.entry.accessor)) is None:
+            continue
+        name, path = f"{alias.name} at {mount.point}", f"{mount.point}users/{alias.name}"
+        if not subrequests.may("read", f"identity/entity/id/{entity.id}"):
+            name = ""
+        token_type = mount.entry.config.token_type or ""
+        if alias.id not in with_password:
+            reason = "remove the account where it is managed, or it can log in again as a new entity"
+            remaining.append(_item("login", name, reason))
+        elif "/" not in alias.name:  # otherwise there can be no such user
+            try:
+                token_type += (await mount.ask(req.root, "read", f"users/{alias.name}")).data["token_type"]
+                await subrequests.ask("delete", path)
+            except (NotFound, UnsupportedPath):
+                pass
+            except PermissionDenied:
+                remaining.append(_item("login", name, "you may not delete this user, so it can still log in"))
+        if "batch" in token_type:
+            reason = "its batch tokens are rejected from now on, but their leases last until they expire"
+            remaining.append(_item("batch_tokens", name, reason))
+    return remaining
+
+
+async def _disable_webhooks(req: CoreRequest, entity: Entity, remaining: Remaining) -> list[str]:
+    """Disable the webhooks that the entity owns, and return their paths. Failures are added to ``remaining``."""
+    tenant, disabled = req.tenant, list[str]()
+    assert tenant.core.webhooks is not None  # only the active node writes
+    for full_path in tenant.core.webhooks.owned_by(tenant.namespace, {entity.id, *entity.merged}):
+        path = full_path.removeprefix(tenant.namespace.path)
+        try:
+            await FurtherRequests(req).ask("update", path, {"enabled": False}, transactional("write_webhook"))
+            disabled.append(path)
+        except (PermissionDenied, NotFound, Unavailable):  # a locked child namespace must not prevent the offboarding
+            remaining.append(_item("webhook", "", "you could not disable it, but it receives no new events"))
+    return disabled
+
+
+async def _leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tuple[list[tuple[str, str]], bool]:
+    """Return the namespace ID and lease ID of the leases of these tokens and their descendants, and whether that is all
+    of them. Descendants can belong to other entities and namespaces."""
+    tenant, slices = req.tenant, Slices()
+    keys = [token.key for token in tokens]
+    seen, leases = set(keys), list[tuple[str, str]]()
+    while keys and len(leases) <= _MAX_LEASES:
+        key = keys.pop()
+        leases += await tenant.leases.owned_by(req.root, key, _MAX_LEASES + 1)
+        children = set(await req.root.list(tenant.tokens.children(key))) - seen
+        seen |= children
+        keys += children
+        await slices.next()
+    return leases[:_MAX_LEASES], len(leases) <= _MAX_LEASES
+
+
+def _lease_name(req: CoreRequest, namespace_id: str, lease_id: str) -> str:
+    """Return a lease's ID with its relative namespace path if the caller may list it, and otherwise an empty string."""
+    own = req.tenant.namespace
+    namespace = own if namespace_id == own.id else req.tenant.namespaces.live.get(namespace_id)
+    if namespace is None:
+        return ""
+    below, folder = namespace.path.removeprefix(own.path), lease_id.rpartition("/")[0]
+    return below + lease_id if FurtherRequests(req).may("list", f"sys/leases/lookup/{folder}/", below=below) else ""
+
+
+async def _revoke_leases(
+    req: CoreRequest, leases: Mapping[tuple[str, str], dict[str, str]], remaining: Remaining, report: dict[str, Any]
+) -> None:
+    """Revoke leases for a limited time, and update ``report`` with the result."""
+    tenant, queue, left = req.tenant, deque(leases), dict(leases)
+
+    async def work() -> None:
+        while queue:
+            namespace_id, lease_id = lease = queue.popleft()
+            try:
+                is_own = namespace_id == tenant.namespace.id
+                revocations = tenant.revocations if is_own else await tenant.namespaces.revocations(namespace_id)
+                if revocations is not None:
+                    await revocations.revoke(lease_id)
+                del left[lease]
+            except CaveauError as error:
+                cause = str(error) if leases[lease]["name"] else "its revocation failed"
+                left[lease] = leases[lease] | {"reason": f"{cause}; the server keeps trying"}
+
+    if queue:
+        # The tasks are not cancelled at the timeout, because that would interrupt a call to another system.
+        workers = [tenant.begin(work(), "revoke leases of an offboarded user") for _ in range(_CONCURRENT_REVOCATIONS)]
+        await asyncio.wait(workers, timeout=_LEASE_WAIT_SECONDS)
+    report.update(not_revoked=[*remaining, *left.values()], revoked_leases=len(leases) - len(left))

@@ -1,0 +1,169 @@
+"""Creates people who log in with a password, and resets their passwords. Each step is a subrequest."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import Annotated, Any, Final
+
+from ...framework import Engine, Field, Params, Response, update
+from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
+from ...framework.secret_keeper import nothing
+from ..mounts.mounts import Mount
+from ..requests.further import FurtherRequests, transactional
+from ..requests.request import CoreRequest
+from ..tokens.tokens import random_id
+from .invitations import invite
+from .mfa import self_service
+from .records import shown_policies
+from .sessions import EntityId, entity_by_id, other_sessions, password_logins, revoke_as_caller
+
+_USERNAME: Final = re.compile(r"\w(?:[\w.@-]{0,126}\w)?", re.ASCII)
+_LITERAL_MOUNT_PATH: Final = re.compile(r"[\w./@ -]+")  # none of these characters has a meaning in a policy
+_MAX_GROUPS: Final = 100
+_MAX_POLICY_NAME_ATTEMPTS: Final = 100
+
+
+class LoginParams(Params):
+    password: Annotated[str, Field(
+        "A temporary password, which the web UI asks the user to change. Default: return an invitation instead.",
+        sensitive=True,
+    )] = ""  # fmt: skip
+    mount: Annotated[str, Field("Path of the userpass mount, such as userpass. Only needed if there are several.")] = ""
+
+
+class NewUserParams(LoginParams):
+    name: Annotated[str, Field("Name of the user and of the entity.")] = ""
+    policies: Annotated[tuple[str, ...], Field("Policies of the entity.")] = ()
+    group_ids: Annotated[tuple[str, ...], Field("IDs of the groups that the entity joins.")] = ()
+
+
+class ResetParams(EntityId, LoginParams):
+    pass
+
+
+class UserRoutes(Engine):
+    @update("user")
+    async def create_user(self, req: CoreRequest, p: NewUserParams) -> dict[str, Any]:
+        """Create a userpass user with an entity, an alias, permissions for their own account, and an invitation.
+
+        The caller must also be allowed to create each of these objects, and to update the groups.
+        """
+        if not _USERNAME.fullmatch(p.name):
+            raise InvalidRequest(
+                "name must have 1 to 128 letters, digits, dots, hyphens or @, and begin and end with a letter or digit"
+            )
+        if len(p.group_ids) > _MAX_GROUPS:
+            raise InvalidRequest(f"group_ids must not have more than {_MAX_GROUPS} entries")
+        mount = _choose_mount([mount for mount in req.tenant.router if mount.entry.type == "userpass"], p.mount)
+        subrequests, username = FurtherRequests(req), p.name.lower()
+        if await _read(subrequests, f"{mount.point}users/{username}") is not None:
+            raise InvalidRequest(f"there is already a user called {username} at {mount.point}")
+        if await _read(subrequests, f"identity/entity/name/{p.name}") is not None:
+            raise InvalidRequest(f"there is already an entity called {p.name}")
+
+        policies = [*p.policies, await _own_account_policy(subrequests, mount)]
+        entity = await subrequests.ask("update", "identity/entity", {"name": p.name, "policies": policies})
+        entity_id: str = entity.data["id"]
+        # Writing the alias would take it away from its entity, together with that entity's logins.
+        if await req.tenant.identity.entities.by_alias(req.root, mount.entry.accessor, username) is not None:
+            raise InvalidRequest(f"another entity still has the alias {username} at {mount.point}; offboard it first")
+        alias = {"name": username, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
+        await subrequests.ask("update", "identity/entity-alias", alias)
+        for group_id in p.group_ids:
+            path = f"identity/group/id/{group_id}"
+            if "/" in group_id or (group := await _read(subrequests, path)) is None:
+                raise InvalidRequest(f'there is no group with the ID "{group_id[:64]}"')
+            members = [*(group["member_entity_ids"] or ()), entity_id]
+            await subrequests.ask("update", path, {"member_entity_ids": members})
+        await self_service.provision(req)  # so that an administrator can also generate a TOTP key for the user
+        return await _set_password(req, entity_id, mount, username, p.password)
+
+    @update("entity/id/{id}/reset-password")
+    async def reset_password(self, req: CoreRequest, p: ResetParams) -> Response:
+        """Replace the password of an entity's userpass user, unlock the user, and revoke the entity's sessions.
+
+        The caller must also be allowed to update the user, and to use auth/token/revoke-accessor.
+        """
+        entity, subrequests = await entity_by_id(req, p.id), FurtherRequests(req)
+        logins = password_logins(req, entity)
+        mount = _choose_mount([mount for mount, _ in logins], p.mount)
+        username = next(alias.name.lower() for candidate, alias in logins if candidate is mount)
+        if not _USERNAME.fullmatch(username):  # an alias can have any name, and this one becomes part of paths
+            raise InvalidRequest(f"the entity's alias at {mount.point} is not a valid user name")
+        policy = await _own_account_policy(subrequests, mount)
+        if policy not in entity.policies:
+            policies = [*shown_policies(entity), policy]
+            await subrequests.ask("update", f"identity/entity/id/{entity.id}", {"policies": policies})
+        result = await _set_password(req, entity.id, mount, username, p.password)
+        sessions = await other_sessions(req, entity)
+        await revoke_as_caller(req, sessions)
+        response = Response(result | {"revoked_sessions": len(sessions)})
+        # Most users have tried several passwords before they ask for a new one.
+        try:
+            unlock = f"sys/locked-users/{mount.entry.accessor}/unlock/{username}"
+            await subrequests.ask("update", unlock, handler=nothing)
+        except PermissionDenied:
+            response.warnings = ["You may not unlock users. If this user is locked out, they have to wait."]
+        else:
+            req.after_commit.append(partial(req.tenant.core.lockout.unlock, req.tenant, mount.entry.accessor, username))
+        return response
+
+
+def _choose_mount(mounts: list[Mount], path: str) -> Mount:
+    """Return the userpass mount at ``path``. By default, prefer one that the login page offers."""
+    if path:
+        mounts = [mount for mount in mounts if mount.entry.path == f"{path.strip('/')}/"]
+    if not mounts:
+        raise InvalidRequest("there is no matching userpass mount; check mount, or run: caveau auth enable userpass")
+    return next((mount for mount in mounts if mount.entry.config.listing_visibility == "unauth"), mounts[0])
+
+
+async def _set_password(req: CoreRequest, entity_id: str, mount: Mount, username: str, chosen: str) -> dict[str, Any]:
+    """Write the user with the ``chosen`` password, or with a random one and an invitation. Returns the response."""
+    password = chosen or random_id()
+    data = {"password": password, "must_change_password": bool(chosen)}
+    await FurtherRequests(req).ask("update", f"{mount.point}users/{username}", data)
+    req.tenant.identity.invitations.delete(req.root, entity_id)
+    return {
+        "entity_id": entity_id,
+        "invitation": None if chosen else invite(req, entity_id, mount, username, password),
+        "mount": mount.entry.path,
+        "namespace": req.tenant.namespace.path,
+        "username": username,
+    }
+
+
+async def _own_account_policy(subrequests: FurtherRequests, mount: Mount) -> str:
+    """Return the name of the policy with which a mount's users manage their own accounts, and create it if necessary.
+
+    The name and the text are exactly those that the UI of earlier releases wrote, so that its policy is reused.
+    """
+    if not _LITERAL_MOUNT_PATH.fullmatch(mount.point):
+        raise InvalidRequest(f"the path {mount.point} contains characters that have a meaning in policies")
+    user = f"{{{{identity.entity.aliases.{mount.entry.accessor}.name}}}}"
+    rules = {
+        f"{mount.point}users/{user}/change-password": '"update"',
+        f"sys/leases/lookup/{mount.point}login/{user}/": '"list", "sudo"',
+        f"sys/leases/revoke/{mount.point}login/{user}/*": '"update"',
+        "identity/mfa/method/totp/": '"list"',
+        "identity/mfa/method/totp/generate": '"update"',
+    }
+    text = "".join(f'path "{path}" {{\n  capabilities = [{allowed}]\n}}\n' for path, allowed in rules.items())
+    base = re.sub(r"\W+", "-", mount.entry.path, flags=re.ASCII).lower() + "own-login"
+    for number in range(1, _MAX_POLICY_NAME_ATTEMPTS):
+        name = f"{base}-{number}" if number > 1 else base
+        stored = await _read(subrequests, f"sys/policies/acl/{name}")
+        if stored is None:
+            await subrequests.ask("update", f"sys/policies/acl/{name}", {"policy": text}, transactional("write_policy"))
+        if stored is None or stored["policy"] == text:
+            return name
+    raise InvalidRequest(f"there are too many policies whose names begin with {base}")
+
+
+async def _read(subrequests: FurtherRequests, path: str) -> Any:
+    """Return the data at a path, or None if there is none."""
+    try:
+        return (await subrequests.ask("read", path)).data
+    except NotFound:
+        return None

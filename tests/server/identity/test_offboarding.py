@@ -1,0 +1,138 @@
+"""Offboarding: what it revokes, what it reports, and what the caller must be allowed to do."""
+
+from __future__ import annotations
+
+import pytest
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, ServiceFailed
+from caveau.tests.server.harness import Server
+from caveau.tests.server.identity.accounts import add_user, allow, log_in
+
+ANN = allow("ssh/creds/*", "auth/token/create", "kv-v2/data/family/*", "sys/events/*", "team/*")
+MINIMAL = allow("identity/entity/*", "auth/token/revoke-accessor")
+WEBHOOK = {"url": "http://127.0.0.1:1/", "event_types": ["none/*"]}
+
+
+@pytest.fixture
+async def server():
+    server = await Server().start(("kv-v2", "ssh"))
+    await server.call("update", "ssh/roles/nas", {"key_type": "otp", "default_user": "ann", "cidr_list": "10.0.0.0/8"})
+    for name in ("family/wifi", "family/private/diary", "bank", "work"):
+        await server.call("update", f"kv-v2/data/{name}", {"data": {"password": "x"}})
+    yield server
+    await server.core.stop()
+
+
+async def offboard(server, entity, rules=""):
+    token = None
+    if rules:
+        await server.policy("caller", rules)
+        token = await server.token(["caller"])
+    return await server.call("update", f"identity/entity/id/{entity}/offboard", token=token)
+
+
+def kinds(response):
+    return [item["kind"] for item in response.data["not_revoked"]]
+
+
+async def test_everything_is_revoked_when_the_response_arrives(server):
+    await server.call("update", "sys/namespaces/team")
+    ann = await add_user(server, "ann", ANN)
+    await add_user(server, "bob", ANN)
+    session, bob = await log_in(server, "Ann"), await log_in(server, "bob")
+    child = await server.token(by=session)
+    otps = [(await server.call("update", "ssh/creds/nas", {"ip": "10.0.0.7"}, by)).data for by in (session, child)]
+    for path, owner in (("sys/events/webhooks/a", session), ("team/sys/events/webhooks/a", session),
+                        ("sys/events/webhooks/b", bob)):  # fmt: skip
+        await server.call("update", path, WEBHOOK, owner)
+
+    report = (await offboard(server, ann)).data
+    assert (report["revoked_sessions"], report["revoked_leases"], report["not_revoked"]) == (1, 2, [])
+    assert report["disabled_webhooks"] == ["sys/events/webhooks/a", "team/sys/events/webhooks/a"]
+    assert [await server.alive(token) for token in (session, child, bob)] == [False, False, True]
+    for otp in otps:
+        with pytest.raises(InvalidRequest):
+            await server.call("update", "ssh/verify", {"otp": otp["key"]}, "")
+    enabled = [(await server.call("read", f"sys/events/webhooks/{name}")).data["enabled"] for name in "ab"]
+    assert enabled == [False, True]
+    for path in ("auth/userpass/users/ann", f"identity/entity/id/{ann}"):
+        with pytest.raises(NotFound):
+            await server.call("read", path)
+
+
+@pytest.mark.parametrize("rules", ["", MINIMAL + allow("auth/userpass/*")])
+async def test_a_lease_that_cannot_be_revoked_is_reported(server, monkeypatch, rules):
+    ann = await add_user(server, "ann", ANN)
+    lease = (await server.call("update", "ssh/creds/nas", {"ip": "10.0.0.7"}, await log_in(server, "ann"))).lease_id
+
+    async def fail(request, lease):
+        raise ServiceFailed("the host is down", temporary=True)
+
+    monkeypatch.setattr(server.tenant.router["ssh/"].engine, "revoke", fail)
+    (item,) = (await offboard(server, ann, rules)).data["not_revoked"]
+    assert (item["kind"], item["name"]) == ("lease", "" if rules else lease)
+    assert ("the host is down" in item["reason"]) == (not rules)
+    monkeypatch.undo()
+    server.clock.advance(60)
+    await server.reap()
+    with pytest.raises(InvalidRequest, match="invalid lease"):
+        await server.call("update", "sys/leases/lookup", {"lease_id": lease})
+
+
+async def test_readable_secrets_include_those_of_the_login_even_if_the_entity_is_disabled(server):
+    await server.policy("bank", allow("kv-v2/data/bank"))
+    ann = await add_user(server, "ann", ANN, token_policies=["bank"])
+    await server.call("update", f"identity/entity/id/{ann}", {"disabled": True})
+    secrets = (await offboard(server, ann)).data["readable_secrets"]
+    assert secrets == ["kv-v2/bank", "kv-v2/family/private/diary", "kv-v2/family/wifi"]
+
+
+async def test_the_caller_sees_only_names_that_they_may_list(server):
+    ann = await add_user(server, "ann", ANN)
+    rules = MINIMAL + allow("sys/internal/acl/who-can", "kv-v2/metadata/family/")
+    assert (await offboard(server, ann, rules)).data["readable_secrets"] == ["kv-v2/family/wifi"]
+
+
+async def test_what_the_caller_may_not_do_is_reported(server):
+    ann = await add_user(server, "ann", ANN, token_type="batch")
+    await server.call("update", "sys/events/webhooks/a", WEBHOOK, await log_in(server, "ann"))
+    response = await offboard(server, ann, MINIMAL + allow("kv-v2/*"))
+    assert kinds(response) == ["login", "batch_tokens", "webhook"]
+    assert response.data["readable_secrets"] == []
+    assert "sys/internal/acl/who-can" in response.warnings[0]
+
+
+async def test_batch_tokens_are_rejected(server):
+    ann = await add_user(server, "ann", ANN, token_type="batch")
+    token = await log_in(server, "ann")
+    await offboard(server, ann)
+    with pytest.raises(PermissionDenied):
+        await server.call("read", "kv-v2/data/family/wifi", token=token)
+
+
+async def test_external_logins_and_applications_are_reported(server):
+    ann = await add_user(server, "ann")
+    await server.call("update", "sys/auth/ldap", {"type": "ldap"})
+    accessor = (await server.call("read", "sys/auth")).data["ldap/"]["accessor"]
+    await server.call("update", "identity/entity-alias", {"name": "a", "mount_accessor": accessor, "canonical_id": ann})
+    await server.call("update", "identity/oidc/client/wiki", {"assignments": ["allow_all"]})
+    await server.call("update", "identity/oidc/client/unassigned")
+    remaining = (await offboard(server, ann)).data["not_revoked"]
+    assert [(item["kind"], item["name"]) for item in remaining] == [
+        ("oidc_client", "wiki"),
+        ("login", "a at auth/ldap/"),
+    ]
+
+
+async def test_nothing_changes_without_permission_to_revoke_tokens(server):
+    ann = await add_user(server, "ann")
+    session = await log_in(server, "ann")
+    with pytest.raises(PermissionDenied, match="revoke-accessor"):
+        await offboard(server, ann, allow("identity/*", "auth/userpass/*"))
+    assert await server.alive(session)
+    assert await log_in(server, "ann")
+
+
+async def test_nobody_offboards_themselves(server):
+    ann = await add_user(server, "ann", allow("*"))
+    with pytest.raises(InvalidRequest, match="yourself"):
+        await server.call("update", f"identity/entity/id/{ann}/offboard", token=await log_in(server, "ann"))
