@@ -47,6 +47,7 @@ ROOT = Group(
         Lazy("ssh", "Log in to a machine with SSH", ".commands.ssh:SSH"),
         Lazy("token", "Work with tokens", ".commands.token:TOKEN"),
         Lazy("transit", "Import keys into transit engines", ".commands.transit:TRANSIT"),
+        Lazy("user", "Add, invite and offboard users, and manage their sessions", ".commands.user:USER"),
         Lazy("version", "Show the version of this program", ".commands.local:VERSION"),
         Lazy("version-history", "Show which versions a server has run", ".commands.status:VERSION_HISTORY"),
         Lazy("who-can", "Show who may read or change something", ".commands.who_can:WHO_CAN"),

@@ -36,6 +36,8 @@ OWN = {
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can",
     "grant add", "grant convert", "grant list", "grant remove",
+    "user accept", "user add", "user change-password", "user lost-phone", "user offboard", "user reset-password",
+    "user revoke-sessions", "user sessions",
 }  # fmt: skip
 
 
