@@ -460,6 +460,11 @@ def test_one_login_counts_for_all_tabs_and_applications(chromium, accessible, se
     arrives("photos")
     ask("photos", client_id="unknown")
     chromium.sees("client with client_id not found")
+    chromium.open(f"{server.address}/ui/vault/nowhere/identity/oidc/provider/x/authorize")
+    chromium.sees("This application belongs to another namespace.")
+    accessible()
+    chromium.click("Stay logged in")
+    chromium.sees("apps-ada")
 
     chromium.open(f"{server.address}/ui/#/account")
     chromium.sees("apps-ada")
@@ -558,7 +563,7 @@ def test_a_household_comes_and_goes(chromium, accessible, server, client):
     chromium.click("Add a person")
     chromium.fill("User name", "mia")
     chromium.click("Add")
-    chromium.sees("There is already a user called mia.")
+    chromium.sees("there is already a user called mia")
     until(lambda: chromium.run("return document.activeElement.textContent") == "Add")  # it was disabled meanwhile
     chromium.fill("User name", "tom")
     chromium.fill("Password", "from the administrator")
@@ -566,9 +571,11 @@ def test_a_household_comes_and_goes(chromium, accessible, server, client):
     chromium.sees("Password: from the administrator")
 
     with chromium.as_phone():
-        log_out(chromium, server)
-        chromium.run("location.href = arguments[0]", invitation)
+        chromium.run("window.confirm = () => true; location.href = arguments[0]", invitation)
+        chromium.sees("You are already logged in")
+        chromium.click("Log out")
         chromium.sees("Choose a password that only you know.")
+        assert chromium.run("return document.querySelector('input[readonly]').value") == "mia"
         accessible()
         chromium.fill("Password", "only Mia knows")
         chromium.click("Log in")
@@ -677,6 +684,24 @@ def test_a_household_comes_and_goes(chromium, accessible, server, client):
     chromium.sees("tom can log in now")
     for each in (mia, tom):
         each.adapter.close()
+
+
+def test_an_invitation_of_an_earlier_release_shows_the_real_account(chromium, server, client):
+    client.sys.enable_auth_method("userpass", path="earlier")
+    client.write_data("identity/user", data={"name": "mallory", "password": "first", "mount": "earlier"})
+    content = {"mount": "earlier/", "name": "mallory", "namespace": "", "password": "first"}
+    token = client.sys.wrap(content)["wrap_info"]["token"]
+    log_out(chromium, server)
+    chromium.run("location.hash = arguments[0]", f"#/invited/ann/{token}/0")
+    chromium.click("Open the invitation")
+    chromium.sees("Choose a password that only you know.")
+    assert chromium.run("return document.querySelector('input[readonly]').value") == "mallory"
+    chromium.fill("Password", "the second password")
+    chromium.click("Log in")
+    chromium.sees("Secrets")
+    assert client.auth.userpass.login("mallory", "the second password", False, "earlier")["auth"]["client_token"]
+    client.sys.disable_auth_method("earlier")
+    client.delete("identity/entity/name/mallory")
 
 
 def test_the_tester_knows_where_versions_are_kept(chromium, server, client):
@@ -819,7 +844,7 @@ def test_who_logs_in_with_a_directory_and_has_lost_the_phone_gets_another_key(
     chromium.run("location.hash = arguments[0]", f"#/entity/{entity}")
     chromium.click("Lost phone")
     accessible()
-    chromium.click("End the old app")
+    chromium.click("Remove and log out")
     chromium.sees("Logins of bob always need a code")
     accessible()
     chromium.click("Show key")
@@ -835,8 +860,8 @@ def test_who_logs_in_with_a_directory_and_has_lost_the_phone_gets_another_key(
     chromium.run("window.confirm = () => true")
     chromium.click("Done")
     chromium.click("Lost phone")
-    chromium.click("End the old app")
-    chromium.sees("bob can log in without a code now.")
+    chromium.click("Remove and log out")
+    chromium.sees("bob is logged out, and their authenticator is removed.")
     assert people.auth.ldap.login("bob", "bobs", mount_point="house")["auth"]["client_token"]
     people.adapter.close()
     client.delete("identity/mfa/login-enforcement/house")

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { Card } from "../parts/card";
 import { Loaded, useLoaded } from "../parts/loaded";
 import { Title } from "../parts/title";
-import { Devices } from "../people/devices";
+import { Devices, OWN_SESSIONS } from "../people/devices";
 import { session } from "../session";
 import { ownLogin } from "./own";
 import { OwnPassword } from "./own-password";
@@ -18,12 +18,9 @@ export function Account(): JSX.Element {
     <>
       <Title text="Your account" />
       <Loaded of={own}>
-        {({ login, issued, isElsewhere }) =>
+        {({ login, isElsewhere }) =>
           login ? (
-            <>
-              <OwnPassword login={login} issued={issued} changed={() => setRound(round + 1)} />
-              <Devices login={login} own={issued} round={round} />
-            </>
+            <OwnPassword login={login} changed={() => setRound(round + 1)} />
           ) : isElsewhere ? (
             <Card title="Password">
               <p>
@@ -35,6 +32,7 @@ export function Account(): JSX.Element {
         }
       </Loaded>
       <OwnSecondFactor />
+      <Devices path={OWN_SESSIONS} round={round} />
       <OwnToken />
     </>
   );

@@ -14,9 +14,9 @@ import { OwnPassword } from "./own-password";
 /** Comes before all else if somebody else has chosen the password. Who may not change it can do nothing about that here. */
 export function FirstPassword(): JSX.Element {
   const own = useLoaded(async () => {
-    const { login, issued } = await ownLogin();
+    const { login } = await ownLogin();
     const path = login ? passwordPath(login) : "";
-    if (login && (await permissions(path))(path, "update")) return { login, issued };
+    if (login && (await permissions(path))(path, "update")) return { login };
     session.passwordChanged();
     return null;
   }, []);

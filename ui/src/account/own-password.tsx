@@ -9,30 +9,25 @@ import { Form } from "../parts/form";
 import { Loaded, useLoaded } from "../parts/loaded";
 import { NewPasswordField } from "../parts/new-password-field";
 import { say } from "../parts/toast";
-import { devices, endPath, type Login, logOutThere, passwordPath } from "../people/own-login";
+import { type Login, passwordPath } from "../people/own-login";
 
 interface Props {
   login: Login;
-  /** When the login of this page was issued. */
-  issued: string;
   changed: () => void;
 }
 
 /** People change their own password. */
-export function OwnPassword({ login, issued, changed }: Props): JSX.Element {
+export function OwnPassword({ login, changed }: Props): JSX.Element {
   const [old, setOld] = useState("");
   const [chosen, setChosen] = useState("");
   const [others, setOthers] = useState(true);
-  const [path, end] = [passwordPath(login), `${endPath(login)}/x`];
-  const may = useLoaded(() => permissions(path, end), []);
+  const path = passwordPath(login);
+  const may = useLoaded(() => permissions(path), []);
   const change = async (): Promise<void> => {
-    await post(encoded(path), { password: old, new_password: chosen });
+    await post(encoded(path), { password: old, new_password: chosen, keep_sessions: !others });
     setOld("");
     setChosen("");
     say("Your password is changed.");
-    if (others && may.value?.(end, "update")) {
-      await Promise.all((await devices(login)).filter((each) => each.issue_time !== issued).map(logOutThere));
-    }
     changed();
   };
   return (
@@ -59,9 +54,7 @@ export function OwnPassword({ login, issued, changed }: Props): JSX.Element {
                 onText={setOld}
               />
               <NewPasswordField label="New password" value={chosen} onText={setChosen} />
-              {may(end, "update") ? (
-                <Check label="Log out my other devices" checked={others} onChange={setOthers} />
-              ) : null}
+              <Check label="Log out my other devices" checked={others} onChange={setOthers} />
             </Form>
           ) : (
             <p>

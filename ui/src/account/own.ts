@@ -6,7 +6,6 @@ import type { Login } from "../people/own-login";
 interface OwnToken {
   display_name: string;
   path: string;
-  issue_time?: string;
   meta: { username?: string } | null;
 }
 
@@ -17,13 +16,11 @@ export interface Own {
   login: Login | null;
   /** Whether it has one elsewhere, for example in a directory. Not for tokens. */
   isElsewhere: boolean;
-  /** When the login of this page was issued. */
-  issued: string;
 }
 
 /** Who is logged in, and how. */
 export async function ownLogin(): Promise<Own> {
-  const { display_name, path, issue_time: issued = "", meta } = await get<OwnToken>("auth/token/lookup-self");
+  const { display_name, path, meta } = await get<OwnToken>("auth/token/lookup-self");
   const [, mount = "", typed = ""] = /^auth\/(.+\/)login\/([^/]+)$/.exec(path) ?? [];
   const isHere =
     mount && !(await home()).prefix && (await mounts("auth", "userpass")).some((each) => each.path === mount);
@@ -32,6 +29,5 @@ export async function ownLogin(): Promise<Own> {
     name: meta?.username ?? display_name,
     login: isHere ? { mount, name } : null,
     isElsewhere: !isHere && !path.startsWith("auth/token/"),
-    issued,
   };
 }

@@ -1,10 +1,7 @@
 // Policies for what a person may see, so that nobody has to write them for the usual cases.
 
 import { get, list, orNothing, post } from "../api";
-import type { Mount } from "../engines/mounts";
 import type { Kv } from "../secrets/kv";
-import { devicesPath, endPath, type Login, passwordPath } from "./own-login";
-import { GENERATE, METHODS } from "./second-factor";
 
 export const LEVELS = [
   ["reader", "read"],
@@ -144,18 +141,4 @@ async function policyWith(name: string, text: string): Promise<string> {
       return tried;
     }
   }
-}
-
-/** A policy with which all who log in at a mount of userpass change their own password, see and end their logins, and
- * create the key of a second factor. */
-export function ownLoginPolicy({ path, accessor }: Pick<Mount, "path" | "accessor">): Promise<string> {
-  const own: Login = { mount: path, name: `{{identity.entity.aliases.${accessor}.name}}` };
-  const text = [
-    rule(passwordPath(own), ["update"]),
-    rule(`${devicesPath(own)}/`, ["list", "sudo"]),
-    rule(`${endPath(own)}/*`, ["update"]),
-    rule(`${METHODS}/`, ["list"]),
-    rule(GENERATE, ["update"]),
-  ];
-  return policyWith(`${slug(path)}own-login`, text.join(""));
 }

@@ -20,8 +20,15 @@ import { called, type Entity, login } from "./records";
 
 const PATH = "identity/entity-alias";
 
+interface AliasesProps {
+  entity: Entity;
+  changed: () => void;
+  /** Called when the sessions of the entity were revoked. */
+  loggedOut: () => void;
+}
+
 /** The names with which an entity logs in. */
-export function Aliases({ entity, changed }: { entity: Entity; changed: () => void }): JSX.Element {
+export function Aliases({ entity, changed, loggedOut }: AliasesProps): JSX.Element {
   const methods = useLoaded(async () => (await mounts("auth")).filter(({ type }) => !type.endsWith("token")), []);
   const known = methods.value ?? [];
   const all = entity.aliases ?? [];
@@ -32,7 +39,7 @@ export function Aliases({ entity, changed }: { entity: Entity; changed: () => vo
       title="Logs in as"
       actions={
         <>
-          {all.length ? <LostApp entity={entity} /> : null}
+          {all.length ? <LostApp entity={entity} loggedOut={loggedOut} /> : null}
           {known.length && may?.(PATH, "update") ? (
             <Opener label="Add a login" icon={Plus}>
               {(close) => <NewAlias entity={entity} methods={known} changed={changed} close={close} />}
@@ -46,7 +53,7 @@ export function Aliases({ entity, changed }: { entity: Entity; changed: () => vo
           {all.map((each) => (
             <Item key={each.id} icon={LogIn} name={login(each)} facts={each.mount_type}>
               {hasPassword(each) && may?.(userPath(loginOf(each)), "update") ? (
-                <NewPassword entity={entity} alias={each} />
+                <NewPassword entity={entity} alias={each} loggedOut={loggedOut} />
               ) : null}
               {may?.(`${PATH}/id/new`, "delete") ? (
                 <Risky

@@ -1,6 +1,6 @@
 import { LogOut, MonitorSmartphone } from "lucide-preact";
 import type { JSX } from "preact";
-import { permissions } from "../may";
+import { type Data, get, orNothing, post } from "../api";
 import { Badge } from "../parts/badge";
 import { Button } from "../parts/button";
 import { Card } from "../parts/card";
@@ -9,67 +9,69 @@ import { Item } from "../parts/item";
 import { Loaded, useLoaded } from "../parts/loaded";
 import { sayFailure } from "../parts/toast";
 import { ago, duration, until } from "../parts/words";
-import { type Device, devices, devicesPath, endPath, type Login, logOutThere } from "./own-login";
+
+export const OWN_SESSIONS = "identity/self/sessions";
+
+interface Session {
+  accessor: string;
+  /** Such as "Firefox on Android". Empty for other clients. */
+  browser: string;
+  current: boolean;
+  issue_time: string;
+  expire_time: string | null;
+}
 
 interface Props {
-  login: Login;
-  /** When the login of this page was issued, if it is one of them. */
-  own?: string;
+  /** The API path of the sessions. */
+  path: string;
   /** Changes when there may be fewer. */
   round?: number;
 }
 
 /** Where somebody is logged in, if the token may see that. */
-export function Devices({ login, own, round }: Props): JSX.Element | null {
-  const found = useLoaded(async () => {
-    const [see, end] = [`${devicesPath(login)}/`, `${endPath(login)}/x`];
-    const may = await permissions(see, end);
-    return may(see, "list", "sudo") ? { all: await devices(login), mayEnd: may(end, "update") } : null;
-  }, [round]);
+export function Devices({ path, round }: Props): JSX.Element | null {
+  const found = useLoaded(() => orNothing(get<{ sessions: Session[]; total: number }>(path)), [path, round]);
   if (found.value === null) return null;
-  const end = async (some: Device[]): Promise<void> => {
-    await Promise.all(some.map(logOutThere));
-    found.reload();
-  };
-  const clicked = (some: Device[]): void => void end(some).catch(sayFailure);
-  const others = found.value?.all.filter((each) => each.issue_time !== own) ?? [];
+  const revoke = (which: Data): void => void post(`${path}/revoke`, which).then(found.reload, sayFailure);
+  const sessions = found.value?.sessions ?? [];
+  const others = sessions.filter(({ current }) => !current).length;
   return (
     <Card
       title="Devices"
       actions={
-        found.value?.mayEnd && others.length > 1 ? (
+        others > 1 ? (
           <Button
-            label={own ? "Log out everywhere else" : "Log out everywhere"}
+            label={others < sessions.length ? "Log out everywhere else" : "Log out everywhere"}
             icon={LogOut}
-            onClick={() => clicked(others)}
+            onClick={() => revoke({ all: true })}
           />
         ) : null
       }
     >
       <Loaded of={found}>
         {(known) =>
-          known?.all.length ? (
+          known?.total ? (
             <>
-              <First of={known.all.length} />
+              <First of={known.total} />
               <ul class="list">
-                {known.all.slice(0, MOST_ROWS).map((each) => (
+                {sessions.slice(0, MOST_ROWS).map(({ accessor, browser, current, issue_time, expire_time }) => (
                   <Item
-                    key={each.id}
+                    key={accessor}
                     icon={MonitorSmartphone}
-                    name={each.browser ?? "Another device"}
-                    facts={`Logged in ${ago(each.issue_time)}, ${each.expire_time ? `ends in ${duration(until(each.expire_time))}` : "no end"}`}
+                    name={browser || "Another device"}
+                    facts={`Logged in ${ago(issue_time)}, ${expire_time ? `expires in ${duration(until(expire_time))}` : "does not expire"}`}
                   >
-                    {each.issue_time === own ? (
+                    {current ? (
                       <Badge kind="good">here</Badge>
-                    ) : known.mayEnd ? (
-                      <Button label="Log out there" onClick={() => clicked([each])} />
-                    ) : null}
+                    ) : (
+                      <Button label="Log out there" onClick={() => revoke({ accessor })} />
+                    )}
                   </Item>
                 ))}
               </ul>
             </>
           ) : (
-            <p class="quiet">Nobody is logged in with it.</p>
+            <p class="quiet">Not logged in anywhere.</p>
           )
         }
       </Loaded>

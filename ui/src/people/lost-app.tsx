@@ -1,6 +1,7 @@
 import { Smartphone } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { post } from "../api";
 import { permissions } from "../may";
 import { Button } from "../parts/button";
 import { Form } from "../parts/form";
@@ -9,35 +10,42 @@ import { Opener } from "../parts/opener";
 import { say } from "../parts/toast";
 import { useUnsaved } from "../place";
 import { AppKey, type Key } from "./app-key";
+import { operationPath } from "./login";
 import { called, type Entity } from "./records";
-import { DESTROY, endSecondFactor, methods } from "./second-factor";
 
-/** A button for people who have lost the app that shows their codes, however they log in. */
-export function LostApp({ entity }: { entity: Entity }): JSX.Element | null {
-  const possible = useLoaded(
-    async () => (await permissions(DESTROY))(DESTROY, "update") && (await methods()).length > 0,
-    [],
-  ).value;
+interface Props {
+  entity: Entity;
+  loggedOut: () => void;
+}
+
+/** A button that removes a person's authenticator and revokes their sessions, however they log in. */
+export function LostApp(props: Props): JSX.Element | null {
+  const path = operationPath(props.entity.id, "lost-phone");
+  const possible = useLoaded(async () => (await permissions(path))(path, "update"), []).value;
   return possible ? (
     <Opener label="Lost phone" icon={Smartphone}>
-      {(close) => <EndOldApp entity={entity} close={close} />}
+      {(close) => <LostPhone {...props} close={close} />}
     </Opener>
   ) : null;
 }
 
-function EndOldApp({ entity, close }: { entity: Entity; close: () => void }): JSX.Element {
+function LostPhone({ entity, loggedOut, close }: Props & { close: () => void }): JSX.Element {
   const [keys, setKeys] = useState<Key[]>([]);
   const name = called(entity);
-  const end = async (): Promise<void> => {
-    const created = await endSecondFactor(entity);
+  const reset = async (): Promise<void> => {
+    const { new_keys: created } = await post<{ new_keys: Key[] }>(operationPath(entity.id, "lost-phone"));
+    loggedOut();
     if (created.length) return setKeys(created);
-    say(`${name} can log in without a code now.`);
+    say(`${name} is logged out, and their authenticator is removed.`);
     close();
   };
   if (keys.length) return <NewApp name={name} keys={keys} close={close} />;
   return (
-    <Form action={end} submit="End the old app" cancel={close}>
-      <p>If {name} has lost the app that shows the codes for the login, end it here. Its codes stop working at once.</p>
+    <Form action={reset} submit="Remove and log out" cancel={close}>
+      <p>
+        This removes the authenticator of {name}, and logs them out on all devices. If their password is saved on the
+        phone, also give them a new password.
+      </p>
     </Form>
   );
 }
@@ -47,7 +55,7 @@ function NewApp({ name, keys, close }: { name: string; keys: Key[]; close: () =>
   return (
     <>
       <p>
-        The old app is ended. Logins of {name} always need a code: let {name} scan this with another app.
+        The old authenticator is removed. Logins of {name} always need a code: let {name} scan this with another app.
       </p>
       {keys.map((each) => (
         <AppKey key={each.url} of={each} />

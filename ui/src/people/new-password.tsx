@@ -5,7 +5,7 @@ import { Field } from "../parts/field";
 import { Form } from "../parts/form";
 import { Opener } from "../parts/opener";
 import { Handed, type Handover } from "./handed";
-import { newPassword } from "./login";
+import { resetPassword } from "./login";
 import type { Alias, Entity } from "./records";
 
 /** The password that somebody gives to another person. */
@@ -23,6 +23,7 @@ export function PasswordField({ value, onText }: { value: string; onText: (text:
 interface Props {
   entity: Entity;
   alias: Alias;
+  loggedOut: () => void;
 }
 
 /** A button that gives a person another password, for example because they have forgotten theirs. */
@@ -34,15 +35,17 @@ export function NewPassword(props: Props): JSX.Element {
   );
 }
 
-function Password({ entity, alias, close }: Props & { close: () => void }): JSX.Element {
+function Password({ entity, alias, loggedOut, close }: Props & { close: () => void }): JSX.Element {
   const [password, setPassword] = useState("");
   const [handed, setHanded] = useState<Handover | null>(null);
-  const write = async (): Promise<void> =>
-    setHanded({ name: alias.name, password, link: await newPassword(entity, alias, password) });
+  const write = async (): Promise<void> => {
+    setHanded({ password, user: await resetPassword(entity, alias, password) });
+    loggedOut();
+  };
   if (handed) return <Handed {...handed} close={close} />;
   return (
     <Form action={write} submit="Replace the password" cancel={close}>
-      <p>The old password stops working at once.</p>
+      <p>The old password stops working immediately, and they are logged out on all devices.</p>
       <PasswordField value={password} onText={setPassword} />
     </Form>
   );

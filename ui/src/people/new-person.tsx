@@ -36,8 +36,8 @@ export function NewPerson({ close, added }: { close: () => void; added: () => vo
       const grant = await toGrant(each, known.value?.kvs ?? []);
       if (grant) policies.push(await policyFor(grant));
     }
-    const link = await addPerson({ name: name.trim(), password: secret, policies, groups });
-    setHanded({ name: name.trim(), password: secret, link });
+    const user = await addPerson({ name: name.trim(), password: secret, policies, groups });
+    setHanded({ user, password: secret });
     added();
   };
   if (handed) {

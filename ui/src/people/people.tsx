@@ -12,12 +12,13 @@ import { Loaded, useLoaded } from "../parts/loaded";
 import { LongList } from "../parts/long-list";
 import { Title } from "../parts/title";
 import { link } from "../place";
+import { ADD_PERSON } from "./login";
 import { NewNamed } from "./new-named";
 import { NewPerson } from "./new-person";
 import { called, type Entity, type Group, login } from "./records";
 import { RequireTwoFactor, TwoFactorBadge } from "./two-factor";
 
-const PATHS = ["identity/entity", "identity/group", "identity/entity-alias", "sys/policies/acl/new"];
+const PATHS = [ADD_PERSON, "identity/entity", "identity/group", "identity/entity-alias", "sys/policies/acl/new"];
 
 /** Entities and groups. */
 export function People(): JSX.Element {

@@ -20,10 +20,19 @@ const STATES: Record<State, [string, "good" | "soon" | undefined]> = {
   expired: ["expired", "soon"],
 };
 
+export interface LinkOperations {
+  address: (origin: string, link: OneTime) => string;
+  look: (link: OneTime) => Promise<State>;
+  /** Returns whether the link was still unopened. */
+  withdraw: (link: OneTime) => Promise<boolean>;
+}
+
+const WRAPPING: LinkOperations = { address, look, withdraw: async (link) => Boolean(await open(link)) };
+
 interface Props {
   link: OneTime;
-  /** The page that opens it. */
-  page?: string;
+  /** For links that are not wrapping tokens. */
+  operations?: LinkOperations;
   /** What the person who opens it first can do. */
   opens: string;
   /** Other buttons. */
@@ -31,15 +40,15 @@ interface Props {
 }
 
 /** A new link, for the person who sends it. */
-export function Link({ link, page, opens, children }: Props): JSX.Element {
-  const now = useLoaded(() => look(link), []);
+export function Link({ link, operations = WRAPPING, opens, children }: Props): JSX.Element {
+  const now = useLoaded(() => operations.look(link), []);
   useRefresh(now.reload, SECONDS);
   const origin = useOrigin();
-  const text = address(origin, link, page);
+  const text = operations.address(origin, link);
   const state = now.value ?? "unopened";
   const [words, kind] = STATES[state];
   const withdraw = async (): Promise<void> => {
-    say((await open(link)) ? "The link does not work any more." : "The link was opened before.");
+    say((await operations.withdraw(link)) ? "The link does not work any more." : "The link was opened before.");
     now.reload();
   };
   return (

@@ -4,7 +4,7 @@ import { ask, type Data, isStatus, type Wrapped } from "../api";
 
 /** The address of the page that opens a link is ``#/open/TOKEN/END``. */
 export const OPEN = "open";
-/** That of a first password, which the person replaces at once, is ``#/invited/NAME/TOKEN/END``. */
+/** That of an invitation of an earlier release is ``#/invited/NAME/TOKEN/END``. */
 export const INVITED = "invited";
 
 /** The path that creates them. */
@@ -25,8 +25,8 @@ export async function share(data: Data, lifetime: string): Promise<OneTime> {
 }
 
 /** Browsers do not send what follows the #, so the token is in no log. */
-export const address = (origin: string, { token, ends }: OneTime, page = OPEN): string =>
-  `${origin}${location.pathname}#/${page}/${token}/${ends}`;
+export const address = (origin: string, { token, ends }: OneTime): string =>
+  `${origin}${location.pathname}#/${OPEN}/${token}/${ends}`;
 
 export function parsed(path: string): OneTime {
   const [token = "", ends = ""] = path.split("/");
