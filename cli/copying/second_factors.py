@@ -20,6 +20,11 @@ _KEYS = "sys/mfa/totpkeys"  # in Vault's storage, by the ids of the method and o
 _UNSET = "unset"
 _HIDDEN = {"duo": ("integration_key", "secret_key"), "okta": ("api_token",), "pingid": ("settings_file_base64",)}
 """What servers do not show. With ``_UNSET`` instead, the service confirms no login."""
+_OWN_FIELDS = {
+    "with_key_only": "it also applies to people without a key",
+    "self_enrollment": "users without a key cannot set one up during their login",
+}
+"""The fields of enforcements that only Caveau has, and what happens on a server without them."""
 _NOT_SETTINGS = ("id", "mount_accessor", "name", "namespace_id", "namespace_path", "type")
 
 
@@ -117,13 +122,15 @@ async def _copy_rule(servers: Servers, name: str, auth_types: Collection[str]) -
         raise NotCopied("the new server has none of its methods")
     if not any(value for name, value in rule.items() if name != "mfa_method_ids"):
         return  # the new server has no such logins
-    if old.get("with_key_only"):
-        if servers.known is None or "with_key_only" in servers.known.fields(servers.known.template(path)):
-            rule["with_key_only"] = True
+    for field, consequence in _OWN_FIELDS.items():
+        if not old.get(field):
+            continue
+        if servers.known is None or field in servers.known.fields(servers.known.template(path)):
+            rule[field] = True
         else:
             servers.problems.append(
-                f"{servers.namespace}{path}: on the new server, it also applies to people without a key. Create one for"
-                f" each with {_NEW_KEY}, or delete the rule"
+                f"{servers.namespace}{path}: on the new server, {consequence}. Create one for each with {_NEW_KEY}, or"
+                " delete the rule"
             )
     await servers.update(path, rule)
 

@@ -121,3 +121,14 @@ def test_a_server_that_takes_no_keys_asks_for_new_ones(caveau: Runner, connect: 
         login = new.write("auth/userpass/login/ann", {"password": "pw"})
         assert login is not None
         assert login["auth"]["mfa_requirement"]
+
+
+@pytest.mark.parametrize("start", [bao_server, caveau_server])
+def test_self_enrollment_is_copied_or_reported(start: Start, caveau: Runner, connect: Any) -> None:
+    with caveau_server() as old_server, start() as new_server:
+        old, new = connect(old_server, new_server)
+        old.write("sys/auth/userpass", {"type": "userpass"})
+        old.write("identity/mfa/require", {"mount_accessor": opened(old.read("sys/auth/userpass"))["accessor"]})
+        ran = caveau("operator", "copy", f"-from={old_server.address}")
+        copied = opened(new.read(f"{RULES}/two-factor-required")).get("self_enrollment", False)
+        assert (copied, "cannot set one up during their login" in ran.err) == (start is caveau_server, not copied)
