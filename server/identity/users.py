@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -36,6 +37,7 @@ class NewUserParams(LoginParams):
     name: Annotated[str, Field("Name of the user and of the entity.")] = ""
     policies: Annotated[tuple[str, ...], Field("Policies of the entity.")] = ()
     group_ids: Annotated[tuple[str, ...], Field("IDs of the groups that the entity joins.")] = ()
+    grants: Annotated[dict[str, Any], Field("KV grants of the entity, as in sys/grants.")] = field(default_factory=dict)
 
 
 class ResetParams(EntityId, LoginParams):
@@ -70,6 +72,9 @@ class UserRoutes(Engine):
             raise InvalidRequest(f"another entity still has the alias {username} at {mount.point}; offboard it first")
         alias = {"name": username, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
         await subrequests.ask("update", "identity/entity-alias", alias)
+        if p.grants:
+            grants_path = f"sys/grants/entity/id/{entity_id}"
+            await subrequests.ask("update", grants_path, {"grants": p.grants}, transactional("write_grants"))
         for group_id in p.group_ids:
             path = f"identity/group/id/{group_id}"
             if "/" in group_id or (group := await _read(subrequests, path)) is None:

@@ -114,7 +114,8 @@ async function send(method: string, path: string, body?: Data | Blob, options: O
   if (namespace) headers["X-Vault-Namespace"] = namespace;
   if (options.wrap) headers["X-Vault-Wrap-TTL"] = options.wrap;
   const isFile = body instanceof Blob;
-  if (body) headers["Content-Type"] = isFile ? "application/octet-stream" : "application/json";
+  const json = method === "PATCH" ? "application/merge-patch+json" : "application/json";
+  if (body) headers["Content-Type"] = isFile ? "application/octet-stream" : json;
   const request: RequestInit = { method, headers, credentials: "omit", redirect: "follow", cache: "no-store" };
   if (body) request.body = isFile ? body : JSON.stringify(body);
   const plain = decodeURIComponent(path.replace(/\?.*/, ""));

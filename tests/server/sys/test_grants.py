@@ -108,6 +108,14 @@ async def test_granting_requires_writing_and_attaching_a_policy(server, ann, pol
     assert await server.allows(bob, "delete", ANN) == allowed
 
 
+async def test_a_new_user_gets_grants_in_the_same_transaction(server):
+    await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    with pytest.raises(InvalidRequest):
+        await server.call("update", "identity/user", {"name": "mia", "grants": {"nowhere/": "reader"}})
+    await server.call("update", "identity/user", {"name": "mia", "grants": {"v2/family/": "reader"}})
+    assert await server.grants("mia") == {"v2/family/": "reader"}
+
+
 async def test_an_editor_neither_sees_nor_changes_grants(server, ann):
     await server.grant("ann", {"v2/family/": "editor"})
     assert (await server.call("read", "sys/grants", token=ann)).data == {"grants": []}

@@ -5,16 +5,19 @@ import { wantRule } from "../policies/wanted-rule";
 import type { Decision } from "../refusals";
 import { useLoaded } from "./loaded";
 
+const GRANT = "grant: "; // precedes the description of a grant among the names of policies
 const at = (name: string): string => `sys/policies/acl/${name}`;
 
 /** Which rule decides about a request, and why. It leads to the rule, if the token may see it. */
 export function Verdict({ of }: { of: Decision }): JSX.Element {
-  const names = Object.keys(of.policies);
+  const sources = Object.keys(of.policies);
+  const names = sources.filter((name) => !name.startsWith(GRANT));
+  const grants = sources.filter((name) => name.startsWith(GRANT)).map((name) => name.slice(GRANT.length));
   const may = useLoaded(() => permissions(...names.map(at), "sys/policies/acl"), [names.join()]).value;
   return (
     <>
       <strong class={of.allowed ? "good" : "bad"}>{of.allowed ? "Allowed" : "Denied"}</strong>: {of.reason}.
-      {of.rule ? (
+      {of.rule && names.length ? (
         <>
           {" "}
           The rule for <code>{of.rule}</code> decides. It is in the {names.length > 1 ? "policies" : "policy"}{" "}
@@ -33,6 +36,7 @@ export function Verdict({ of }: { of: Decision }): JSX.Element {
           .
         </>
       ) : null}
+      {grants.length ? ` Grants that apply: ${grants.join("; ")}.` : null}
       {!of.allowed && may && !may("sys/policies/acl", "list") ? " Whoever manages this server can change that." : null}
     </>
   );

@@ -9,15 +9,16 @@ import { Loaded, useLoaded } from "../parts/loaded";
 import { Opener } from "../parts/opener";
 import { say } from "../parts/toast";
 import type { Kv } from "../secrets/kv";
-import { give, isSecret, type Level, LEVELS } from "./access";
+import { grantsFor, isSecret, type Level, LEVEL_HINTS, LEVELS, levelText, setGrant } from "./access";
+import { GrantWarnings } from "./grant-warnings";
 import { called, type Entity, type Group } from "./records";
 
-const NEEDED = ["identity/entity/id/x", "identity/group/id/x", "sys/policies/acl/x"];
+const NEEDED = ["identity/entity/id/x", "identity/group/id/x", "sys/policies/acl/grant-x"];
 const WHO_CAN = "sys/internal/acl/who-can";
 
 interface Props {
   kv: Kv;
-  /** As in ``Grant``. */
+  /** Within the mount. The path of a folder ends in a slash. */
   path: string;
 }
 
@@ -67,25 +68,39 @@ function Allow({ kv, path, close }: Props & { close: () => void }): JSX.Element 
   const [who, setWho] = useState("");
   const [level, setLevel] = useState<Level>("reader");
   const found = useLoaded(async () => {
-    const [all, now] = await Promise.all([everybody(), readers(kv.full("data", isSecret(path) ? path : `${path}x`))]);
-    return { all, now };
+    const example = kv.full("data", isSecret(path) ? path : `${path}x`);
+    const [all, now, grants] = await Promise.all([everybody(), readers(example), grantsFor(kv.path + path)]);
+    return { all, now, grants };
   }, []);
   return (
     <Loaded of={found}>
-      {({ all, now }) => {
+      {({ all, now, grants }) => {
         const chosen = who || (all[0]?.[0] ?? "");
+        const nameOf = (holder: string): string | undefined => all.find(([each]) => each === holder)?.[1];
         const allow = async (): Promise<void> => {
-          await give(chosen, { kv, path, level }, [kv]);
-          say(`${all.find(([each]) => each === chosen)?.[1]} may use ${kv.path}${path} now.`);
+          const warnings = await setGrant(chosen, kv.path + path, level);
+          say([`${nameOf(chosen)} may use ${kv.path}${path} now.`, ...warnings].join(" "));
           close();
         };
         return (
           <>
             {now ? <p>Now, {now.join(", ") || "only administrators"} can read it.</p> : null}
+            {grants.length ? (
+              <ul>
+                {grants.map((grant) => (
+                  <li key={grant.id + grant.path}>
+                    {nameOf(`identity/${grant.kind}/id/${grant.id}`) ?? grant.name} may {levelText(grant.level)}{" "}
+                    <code>{grant.path}</code>
+                  </li>
+                ))}
+              </ul>
+            ) : null}
             {all.length ? (
               <Form action={allow} submit="Allow it" cancel={close}>
                 <Choice label="Who" value={chosen} options={all} onText={setWho} />
                 <Choice label="May" value={level} options={LEVELS} onText={(text) => setLevel(text as Level)} />
+                <p class="quiet">{LEVEL_HINTS[level]}</p>
+                <GrantWarnings dryRun={() => setGrant(chosen, kv.path + path, level, true)} inputs={[chosen, level]} />
               </Form>
             ) : (
               <p>

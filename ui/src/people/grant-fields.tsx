@@ -5,7 +5,7 @@ import { Choice } from "../parts/choice";
 import { Field } from "../parts/field";
 import { useLoaded } from "../parts/loaded";
 import type { Kv } from "../secrets/kv";
-import { type Grant, type Level, LEVELS, toPath } from "./access";
+import { type Level, LEVEL_HINTS, LEVELS, toPath } from "./access";
 
 /** What the fields contain. ``level`` is empty for nothing. */
 export interface Wished {
@@ -17,10 +17,13 @@ export interface Wished {
 
 export const NOTHING: Wished = { mount: "", path: "", level: "" };
 
-/** Null if nothing is wished. Raises an error if the path is impossible. */
-export async function toGrant({ mount, path, level }: Wished, kvs: Kv[]): Promise<Grant | null> {
+/** Return the path, including its mount, and the level of a grant. Null if no level is selected. */
+export async function toGrant(
+  { mount, path, level }: Wished,
+  kvs: Kv[],
+): Promise<{ path: string; level: Level } | null> {
   const kv = kvs.find(({ path }) => path === mount) ?? kvs[0];
-  return kv && level ? { kv, path: await toPath(kv, path), level } : null;
+  return kv && level ? { path: kv.path + (await toPath(kv, path)), level } : null;
 }
 
 interface Props {
@@ -43,6 +46,7 @@ export function GrantFields({ kvs, value, change, optional }: Props): JSX.Elemen
       />
       {value.level ? (
         <>
+          <p class="quiet">{LEVEL_HINTS[value.level]}</p>
           <Choice
             label="In"
             value={value.mount || (kvs[0]?.path ?? "")}

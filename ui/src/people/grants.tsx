@@ -1,77 +1,173 @@
 import { Folder, KeyRound, Plus, X } from "lucide-preact";
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
+import { Badge } from "../parts/badge";
 import { Button } from "../parts/button";
 import { Card } from "../parts/card";
 import { Form } from "../parts/form";
 import { Item } from "../parts/item";
 import { useLoaded } from "../parts/loaded";
 import { Opener } from "../parts/opener";
-import { sayFailure } from "../parts/toast";
+import { say, sayFailure } from "../parts/toast";
+import { link } from "../place";
 import { type Kv, kvMounts, toKv } from "../secrets/kv";
-import { give, grants, isSecret, LEVELS, take } from "./access";
+import {
+  convertPolicies,
+  detachPolicy,
+  generatedPolicies,
+  grantsOf,
+  isSecret,
+  type Level,
+  levelText,
+  setGrant,
+} from "./access";
 import { GrantFields, NOTHING, toGrant, type Wished } from "./grant-fields";
+import { GrantWarnings } from "./grant-warnings";
+
+const FLAGS: Record<string, string> = {
+  wildcard: "contains a wildcard",
+  extra_rules: "has extra rules",
+  expires: "expires",
+  invalid_path: "invalid path",
+};
 
 interface Props {
-  /** Of the entity or group. */
+  /** The API path of the entity or group. */
   path: string;
   policies: string[];
   changed: () => void;
 }
 
-/** What a person or group may see, without the text of policies. */
+/** The grants of a person or group, and the policies that earlier releases generated for the same purpose. */
 export function Grants({ path, policies, changed }: Props): JSX.Element | null {
-  const found = useLoaded(async () => {
-    const kvs = (await kvMounts()).map(toKv);
-    return { kvs, all: [...(await grants(policies, kvs))] };
-  }, [policies.join()]).value;
-  if (!found?.kvs.length) return null;
+  const loaded = useLoaded(async () => {
+    const [mounts, grants, generated] = await Promise.all([kvMounts(), grantsOf(path), generatedPolicies(path)]);
+    return { kvs: mounts.map(toKv), grants: Object.entries(grants), generated: Object.entries(generated) };
+  }, [path, policies.join()]);
+  if (!loaded.value?.kvs.length) return null;
+  const { kvs, grants, generated } = loaded.value;
+  const done = (warnings: string[]): void => {
+    if (warnings.length) say(warnings.join(" "));
+    loaded.reload();
+    changed();
+  };
   return (
     <Card
       title="What they may see"
       actions={
         <Opener label="Let them see more" icon={Plus}>
-          {(close) => <Give path={path} kvs={found.kvs} changed={changed} close={close} />}
+          {(close) => <AddGrant path={path} kvs={kvs} done={done} close={close} />}
         </Opener>
       }
     >
-      {found.all.length ? (
+      {grants.length || generated.length ? (
         <ul class="list">
-          {found.all.map(([policy, { kv, path: place, level }]) => (
-            <Item
-              key={policy}
-              icon={isSecret(place) ? KeyRound : Folder}
-              name={(kv.path + place).replace(/\/$/, "")}
-              facts={`May ${LEVELS.find(([each]) => each === level)?.[1]} ${isSecret(place) ? "this secret" : place ? "this folder" : "everything"}`}
+          {grants.map(([place, level]) => (
+            <Row
+              key={place}
+              kvs={kvs}
+              path={place}
+              level={level}
+              remove={() => setGrant(path, place, null).then(done)}
+            />
+          ))}
+          {generated.map(([name, { path: place, level, flags }]) => (
+            <Row
+              key={`policy ${name}`}
+              kvs={kvs}
+              path={place}
+              level={level}
+              policy={name}
+              flagged={flags.length > 0}
+              remove={() => detachPolicy(path, name).then(() => done([]))}
             >
-              <Button
-                label={`End the access to ${kv.path}${place}`}
-                icon={X}
-                iconOnly
-                kind="bare"
-                onClick={() => void take(path, policy).then(changed, sayFailure)}
-              />
-            </Item>
+              {flags.map((flag) => (
+                <Badge key={flag} kind="bad">
+                  {FLAGS[flag] ?? flag}
+                </Badge>
+              ))}
+            </Row>
           ))}
         </ul>
       ) : (
         <p class="quiet">No secrets, unless other policies below allow it.</p>
       )}
+      {generated.some(([, { flags }]) => !flags.length) ? <ConvertPolicies path={path} done={done} /> : null}
     </Card>
   );
 }
 
-function Give({ path, kvs, changed, close }: Omit<Props, "policies"> & { kvs: Kv[]; close: () => void }): JSX.Element {
+interface RowProps {
+  kvs: Kv[];
+  path: string;
+  level: Level;
+  /** The name of the generated policy, if this is not a grant. */
+  policy?: string;
+  flagged?: boolean;
+  remove: () => Promise<void>;
+  children?: ComponentChildren;
+}
+
+function Row({ kvs, path, level, policy, flagged, remove, children }: RowProps): JSX.Element {
+  const what = isSecret(path) ? "this secret" : kvs.some((kv) => kv.path === path) ? "everything" : "this folder";
+  const allowed = `May ${levelText(level)} ${what}${policy ? `, through the policy ${policy}` : ""}`;
+  return (
+    <Item
+      icon={isSecret(path) ? KeyRound : Folder}
+      name={path.replace(/\/$/, "")}
+      facts={flagged ? `Review the policy ${policy}: it may allow more than this path` : allowed}
+      to={policy && link("policies", policy)}
+    >
+      {children}
+      <Button
+        label={`End the access to ${path}`}
+        icon={X}
+        iconOnly
+        kind="bare"
+        onClick={() => void remove().catch(sayFailure)}
+      />
+    </Item>
+  );
+}
+
+interface ChangeProps {
+  path: string;
+  done: (warnings: string[]) => void;
+}
+
+function AddGrant({ path, kvs, done, close }: ChangeProps & { kvs: Kv[]; close: () => void }): JSX.Element {
   const [wished, setWished] = useState<Wished>({ ...NOTHING, level: "reader" });
-  const save = async (): Promise<void> => {
+  const send = async (dryRun: boolean): Promise<string[]> => {
     const grant = await toGrant(wished, kvs);
-    if (grant) await give(path, grant, kvs);
+    return grant ? setGrant(path, grant.path, grant.level, dryRun) : [];
+  };
+  const save = async (): Promise<void> => {
+    const warnings = await send(false);
     close();
-    changed();
+    done(warnings);
   };
   return (
     <Form action={save} submit="Allow it" cancel={close}>
       <GrantFields kvs={kvs} value={wished} change={setWished} />
+      <GrantWarnings dryRun={() => send(true)} inputs={[wished]} />
     </Form>
+  );
+}
+
+function ConvertPolicies({ path, done }: ChangeProps): JSX.Element {
+  const convert = async (close: () => void): Promise<void> => {
+    await convertPolicies(path);
+    close();
+    done([]);
+  };
+  return (
+    <Opener label="Convert policies to grants">
+      {(close) => (
+        <Form action={() => convert(close)} submit="Convert" cancel={close}>
+          <p>An earlier release stored this access as policies. Unlike those, grants follow a folder that is moved.</p>
+          <GrantWarnings dryRun={() => convertPolicies(path, true)} inputs={[path]} />
+        </Form>
+      )}
+    </Opener>
   );
 }

@@ -2,6 +2,7 @@
 
 import { post } from "../api";
 import { mounts, settingsPath } from "../engines/mounts";
+import type { Levels } from "./access";
 import type { Login } from "./own-login";
 import type { Alias, Entity } from "./records";
 
@@ -9,7 +10,7 @@ export interface Person {
   name: string;
   /** Without one, they choose it with an invitation. */
   password: string;
-  policies: string[];
+  grants: Levels;
   /** Ids of groups. */
   groups: string[];
 }

@@ -9,7 +9,7 @@ import { Field } from "../parts/field";
 import { Form } from "../parts/form";
 import { Loaded, useLoaded } from "../parts/loaded";
 import { kvMounts, toKv } from "../secrets/kv";
-import { policyFor } from "./access";
+import type { Levels } from "./access";
 import { GrantFields, NOTHING, toGrant, type Wished } from "./grant-fields";
 import { Handed, type Handover } from "./handed";
 import { addPerson } from "./login";
@@ -31,12 +31,12 @@ export function NewPerson({ close, added }: { close: () => void; added: () => vo
     return { kvs: (await kvMounts()).map(toKv), groups: all.filter(({ type }) => type !== "external") };
   }, []);
   const add = async (): Promise<void> => {
-    const policies: string[] = [];
+    const grants: Levels = {};
     for (const each of wished) {
       const grant = await toGrant(each, known.value?.kvs ?? []);
-      if (grant) policies.push(await policyFor(grant));
+      if (grant) grants[grant.path] = grant.level;
     }
-    const user = await addPerson({ name: name.trim(), password: secret, policies, groups });
+    const user = await addPerson({ name: name.trim(), password: secret, grants, groups });
     setHanded({ user, password: secret });
     added();
   };

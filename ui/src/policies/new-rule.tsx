@@ -5,10 +5,13 @@ import { Check } from "../parts/check";
 import { Field } from "../parts/field";
 import { Form } from "../parts/form";
 import { useLoaded } from "../parts/loaded";
-import { rule } from "../people/access";
 import type { Kv } from "../secrets/kv";
 import { mountPaths, pathsIn } from "./known-paths";
 import { CAPABILITIES, sentence } from "./sentences";
+
+/** Return a rule as policy text. The form rejects quotation marks and backslashes in ``path``. */
+const rule = (path: string, capabilities: string[]): string =>
+  `path "${path}" {\n  capabilities = [${capabilities.map((each) => `"${each}"`).join(", ")}]\n}\n`;
 
 interface Props {
   kvs: Kv[];

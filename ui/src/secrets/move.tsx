@@ -1,7 +1,7 @@
 import { CopyPlus, FolderInput } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { ask, post } from "../api";
+import { ask } from "../api";
 import { Field } from "../parts/field";
 import { Form } from "../parts/form";
 import { useLoaded } from "../parts/loaded";
@@ -60,10 +60,11 @@ function NewPath({ path, suggested, mayMove, changed, close }: NewPathProps): JS
     go("secrets", isFolder ? `${place}/` : place);
     changed();
   };
-  const move = async (from: string, to: string): Promise<void> => {
-    await post("sys/move", { from, to });
+  const move = async (from: string, to: string): Promise<string[]> => {
+    const { warnings } = await ask("POST", "sys/move", { from, to });
     await follow(from, to);
     arrive(to);
+    return warnings;
   };
   const copy = async (): Promise<void> => {
     const { warnings } = await ask("POST", "sys/copy", { from: old, to: to() });
@@ -72,8 +73,8 @@ function NewPath({ path, suggested, mayMove, changed, close }: NewPathProps): JS
   };
   const moveIt = async (): Promise<void> => {
     const now = to();
-    await move(old, now);
-    say(`Moved to ${now}.`, () => move(now, old));
+    const warnings = await move(old, now);
+    say([`Moved to ${now}.`, ...warnings].join(" "), () => move(now, old));
   };
   return (
     <Form

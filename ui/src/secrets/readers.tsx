@@ -31,7 +31,7 @@ export function Readers({ path }: { path: string }): JSX.Element | null {
         <OnDemand
           title="Who can read this?"
           submit="Look at the policies"
-          head={["Who", "What", "Policies"]}
+          head={["Who", "What", "Policies and grants"]}
           empty="Nobody but root tokens."
           load={async () =>
             (await ask<{ holders: Holder[] }>(WHO_CAN)).holders.map((each) => [

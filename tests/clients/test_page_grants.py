@@ -1,0 +1,53 @@
+"""Grants in the web UI: warnings before a change, and policies that earlier releases generated."""
+
+from __future__ import annotations
+
+import pytest
+
+from ..server.sys.test_grants import generated_reader
+from ..waiting import until
+from .conftest import log_in
+
+pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+
+POLICIES = {"v2-family-reader": generated_reader("family"), "v2-reader": generated_reader("+")}
+
+
+@pytest.fixture
+def group(client):
+    client.sys.enable_secrets_engine("kv-v2", path="v2")
+    for name, text in POLICIES.items():
+        client.sys.create_or_update_policy(name, text)
+    yield client.write_data("identity/group", data={"name": "lodgers", "policies": list(POLICIES)})["data"]["id"]
+    client.delete("identity/group/name/lodgers")  # the other tests use the same server
+    client.sys.disable_secrets_engine("v2")
+    for name in POLICIES:
+        client.sys.delete_policy(name)
+
+
+def test_generated_policies_are_converted_and_a_reduction_is_shown(chromium, accessible, page_server, client, group):
+    def grants():
+        return client.read("sys/grants/group/name/lodgers")["data"]["grants"]
+
+    log_in(chromium, page_server)
+    chromium.run("location.hash = arguments[0]", f"#/group/{group}")
+    chromium.sees("through the policy v2-family-reader")
+    chromium.sees("contains a wildcard")
+    accessible()
+    chromium.click("Convert policies to grants")
+    chromium.sees("The policy v2-reader was not converted")
+    assert grants() == {}
+    chromium.click("Convert")
+    until(lambda: "v2-family-reader" not in chromium.text)
+    assert grants() == {"v2/family/": "reader"}
+
+    chromium.click("Let them see more")
+    chromium.choose("only write", within="They may")
+    chromium.choose("v2", within="In")
+    chromium.fill("Only the folder or secret", "family/*")
+    chromium.sees("This reduces the access of group lodgers to v2/family/*/ from reader to writer.")
+    accessible()
+    assert grants() == {"v2/family/": "reader"}
+    chromium.click("Allow it")
+    chromium.sees("May only write this folder")
+    assert grants() == {"v2/family/": "reader", "v2/family/*/": "writer"}
