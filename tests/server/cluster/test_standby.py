@@ -635,3 +635,17 @@ async def test_an_older_node_that_cannot_lead_hands_over(two, monkeypatch):
     assert (await written(newer, "1")).status == 200
     assert newer.engine.leading
     assert await value(older) == "1"
+
+
+async def test_sessions_are_found_through_a_standby(two):
+    """Only the active node knows the tokens that are missing from the index, so it serves these reads."""
+    active, standby = two.nodes
+    await active.ask("POST", "sys/auth/people", {"type": "userpass"})
+    user = {"name": "ann", "password": "temporary", "mount": "people"}
+    entity = (await standby.ask("POST", "identity/user", user)).json["data"]["entity_id"]
+    await standby.ask("POST", "auth/people/login/ann", {"password": "temporary"})
+    assert (await standby.ask("GET", f"identity/entity/id/{entity}/sessions")).json["data"]["total"] == 1
+    assert (await standby.ask("GET", f"sys/search?readable_by={entity}")).json["data"]["keys"] == []
+    assert (await standby.ask("POST", f"identity/entity/id/{entity}/offboard", {})).json["data"][
+        "revoked_sessions"
+    ] == 1
