@@ -464,7 +464,7 @@ def test_one_login_counts_for_all_tabs_and_applications(chromium, accessible, se
     chromium.sees("This application belongs to another namespace.")
     accessible()
     chromium.click("Stay logged in")
-    chromium.sees("apps-ada")
+    chromium.sees("Log out")
 
     chromium.open(f"{server.address}/ui/#/account")
     chromium.sees("apps-ada")

@@ -84,6 +84,7 @@ export function WrappedInvitation({ path }: { path: string }): JSX.Element {
           namespace={session.namespace}
           choose={async (chosen) => {
             await post(encoded(passwordPath(login)), { password, new_password: chosen });
+            session.passwordChanged();
             go("start");
           }}
         />
