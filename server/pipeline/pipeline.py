@@ -369,8 +369,11 @@ async def _canonical(tenant: Tenant, incoming: Incoming) -> tuple[Incoming, Reso
     """Find the route of a request. Returns the request with its canonical path, which all later steps use."""
     resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
     if resolved.mount is not None and not resolved.mount.engine.path_fields.isdisjoint(incoming.data):
-        incoming = complete_path(incoming, resolved)
-        resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
+        try:
+            incoming = complete_path(incoming, resolved)
+            resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
+        except InvalidRequest as error:  # reported after the token is checked, because it reveals the mount
+            resolved.route, resolved.problem = None, error.with_traceback(None)
     if resolved.path != incoming.path:
         incoming = replace(incoming, path=resolved.path, original_path=incoming.path)
     if incoming.outcome.audit is not None:

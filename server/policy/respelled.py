@@ -26,7 +26,8 @@ class RespelledRules:
     def find(self, op: str, path: str, names: Sequence[PathName]) -> Grant | None:
         """Return the rule that decides about ``op`` on ``path``, which has at least one of ``names``."""
         directory = "".join(f"{segment}/" for segment in path.split("/")[: names[0].start(path)])
-        key = (op, directory, *names)
+        # The index does not depend on the length of a name that ends the path, which clients can vary freely.
+        key = (op, directory, *(name if name.following else name._replace(segments=0) for name in names))
         rules = self._cache.get(key)
         if rules is None:
             if len(self._cache) >= _CACHE_SIZE:

@@ -69,3 +69,11 @@ async def test_a_value_that_is_not_valid_in_the_path_is_rejected(server, path, b
     await server.call("update", "sys/mounts/pki", {"type": "pki"})
     with pytest.raises(InvalidRequest, match="end of the request path"):
         await server.call("update", path, body)
+
+
+async def test_an_invalid_value_is_not_reported_to_a_caller_without_a_token(server):
+    await server.call("update", "sys/mounts/hidden", {"type": "pki"})
+    with pytest.raises(PermissionDenied):
+        await server.call("update", "hidden/sign-verbatim", {"role": "a b"}, "")
+    with pytest.raises(InvalidRequest, match="invalid role"):
+        await server.call("update", "hidden/sign-verbatim", {"role": "a b"})
