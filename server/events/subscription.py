@@ -8,11 +8,13 @@ from collections import deque
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from ...framework.errors import CaveauError, InvalidRequest, PermissionDenied
+from ...framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
 from ...framework.globs import matches
 from ...framework.slices import Slices
 from ...framework.tasks import wait_at_most
 from ..filters import condition
+from ..mounts.canonical import resolve_any
+from ..mounts.path_names import PathName
 from ..policy import ACL
 from ..requests.request import CoreRequest, Incoming
 from ..tokens.entry import TokenEntry
@@ -49,6 +51,19 @@ class Selection:
         )
 
 
+async def path_names(tenant: Tenant, event: Event) -> Sequence[PathName]:
+    """Return the names in the path of an event that a policy rule can spell in several ways. ``tenant`` can be that of
+    any namespace."""
+    source = tenant.namespaces.at(event.namespace)
+    if source is None:
+        return ()
+    try:
+        home = await tenant.namespaces.tenant(source)
+    except NotFound:  # it was deleted in the meantime, so nobody receives the event
+        return ()
+    return (await resolve_any(home.router, home.store, event.path)).names
+
+
 class Recipient:
     """A token with its permissions at this moment. It subscribes to events in the namespace of ``tenant``."""
 
@@ -61,14 +76,15 @@ class Recipient:
         decision = self._acl.allow("read", path, data=request.data, wrap_ttl=request.wrap_ttl)
         return decision.allowed and not (decision.control and decision.control.lacks(request.approved))
 
-    def may_receive(self, event: Event) -> bool:
-        """Whether the token may receive an event, provided that it may subscribe to its type."""
+    def may_receive(self, event: Event, names: Sequence[PathName]) -> bool:
+        """Whether the token may receive an event, provided that it may subscribe to its type. ``names`` is the result
+        of ``path_names``."""
         namespaces = self._tenant.namespaces
         source = namespaces.at(event.namespace)
         if source is None or namespaces.lock_above(source) is not None:
             return False
         path = (event.namespace + event.path).removeprefix(namespaces.of_token(self._token).path)
-        return self._acl.may_subscribe(path, event.type, sudo=event.sudo)
+        return self._acl.may_subscribe(path, event.type, names=names, sudo=event.sudo)
 
 
 class Subscription:
@@ -108,9 +124,10 @@ class Subscription:
                 if not self._waiting:
                     self._news.clear()  # no other task can run between the check of ``_ended`` and this
                     await wait_at_most(_CHECK_SECONDS, self._news)
-                recipient = await self._recipient()
                 event = self._waiting.popleft() if self._waiting else None
-                yield event.text if event is not None and recipient.may_receive(event) else b""
+                names = () if event is None else await path_names(self._req.tenant, event)
+                recipient = await self._recipient()
+                yield event.text if event is not None and recipient.may_receive(event, names) else b""
                 await slices.next()
         except CaveauError as error:
             self.end(str(error))

@@ -225,14 +225,15 @@ class ACL:
         grant = self._grant("list" if path[-1:] == "/" else "read", path, names)
         return ["deny"] if grant is None else sorted(grant.rule.capabilities)
 
-    def may_subscribe(self, path: str, event_type: str, *, sudo: bool = False) -> bool:
+    def may_subscribe(self, path: str, event_type: str, *, names: Sequence[PathName] = (), sudo: bool = False) -> bool:
         """Whether the token may receive events of this type about ``path``. With ``sudo``, this requires that too.
 
         It may not if others would have to approve that it lists the path, or if the rule's filter hides it in lists.
+        As for a request, a rule for any spelling of the ``names`` in the path applies.
         """
         if self.is_root:
             return True
-        grant = self._rules.find(path)
+        grant = self._grant("read", path, names)
         if grant is not None and "//" in path:  # a rule for the usual spelling also applies, as to requests
             usual = self._rules.find(usual_slashes(path, folder=False))
             if usual is not None and specificity(usual.path) > specificity(grant.path):

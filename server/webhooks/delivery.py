@@ -17,7 +17,7 @@ from ...framework.errors import CaveauError, NotActive, Sealed
 from ...framework.http_client import HttpClient, NoAnswer
 from ...framework.tasks import wait_at_most
 from ..events.events import Event
-from ..events.subscription import Selection
+from ..events.subscription import Selection, path_names
 from ..mounts.layout import ROOT, Namespace
 from ..namespaces.namespaces import Namespaces
 from .gate import Owner
@@ -191,9 +191,10 @@ class Delivery:
         subscription as the owner. So it takes all steps of such a request, and the audit log has it. Raises CaveauError
         if it is refused.
         """
+        names = await path_names(self._namespaces.root, event)
         while True:
             owner = await self.owner()
-            type_ = owner.type_for(event) if owner is not None and self.selection.fits(event) else ""
+            type_ = owner.type_for(event, names) if owner is not None and self.selection.fits(event) else ""
             if not type_ or self._recorded.get(type_) == self._error:
                 return bool(type_)
             recorded = self._recorded

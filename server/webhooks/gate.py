@@ -5,6 +5,7 @@ The owner is whoever has created the webhook, or has taken it over since.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Self
 
 from ...framework.errors import NotFound, PermissionDenied
@@ -12,6 +13,7 @@ from ...framework.globs import matches
 from ..events.events import Event
 from ..events.subscription import Recipient
 from ..identity.records import Profile
+from ..mounts.path_names import PathName
 from ..namespaces.tenant import Tenant
 from ..tokens.tokens import TokenEntry
 from .webhook import Webhook
@@ -34,10 +36,11 @@ class Owner:
         except (PermissionDenied, NotFound):
             return None
 
-    def type_for(self, event: Event) -> str:
-        """The one of ``types`` because of which the owner may get an event; empty if there is none."""
+    def type_for(self, event: Event, names: Sequence[PathName]) -> str:
+        """The one of ``types`` because of which the owner may get an event; empty if there is none. ``names`` is the
+        result of ``path_names``."""
         fitting = (each for each in self.types if matches(event.type, (each,)))
-        return next(fitting, "") if self._recipient.may_receive(event) else ""
+        return next(fitting, "") if self._recipient.may_receive(event, names) else ""
 
 
 async def owns(tenant: Tenant, webhook: Webhook, token: TokenEntry) -> bool:

@@ -20,6 +20,7 @@ from ...framework.http_client import HttpClient
 from ...storage.clearing import clear
 from ...storage.store import Transaction
 from ..events.events import Event
+from ..events.subscription import path_names
 from ..mounts.layout import ROOT, Namespace
 from ..namespaces.namespaces import Namespaces
 from .delivery import EVENTS, MOST, Delivery
@@ -162,11 +163,14 @@ class Webhooks:
         """Store the new events that the webhooks get."""
         while self._new:
             batch = list(islice(self._new, _AT_ONCE))
+            names = {event.id: await path_names(self._namespaces.root, event) for _, event in batch}
             owners = {each: await each.owner() for each in dict.fromkeys(delivery for delivery, _ in batch)}
             accepted = [
                 (delivery, delivery.key(event.id), event.text.rstrip())
                 for delivery, event in batch
-                if not delivery.ended and (owner := owners[delivery]) is not None and owner.type_for(event)
+                if not delivery.ended
+                and (owner := owners[delivery]) is not None
+                and owner.type_for(event, names[event.id])
             ]
             if accepted:
                 await self._store.change({key: text for _, key, text in accepted})

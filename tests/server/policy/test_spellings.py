@@ -2,6 +2,7 @@
 
 import pytest
 from caveau.framework.errors import PermissionDenied
+from caveau.server.mounts.canonical import resolve_any
 
 RULES = """
 path "auth/userpass/users/*" { capabilities = ["create", "read", "update"] }
@@ -86,3 +87,14 @@ async def test_a_wildcard_does_not_allow_what_follows_a_comma(server, token):
         await server.call("update", "auth/userpass/users/bob", {"password": "x", name: "web-a, web-b"}, token)
         with pytest.raises(PermissionDenied):
             await server.call("update", "auth/userpass/users/bob", {"password": "x", name: "web-a,chiefs"}, token)
+
+
+@pytest.mark.parametrize(("path", "expected"), [("ldap/role/admin", False), ("ldap/role/team-1", True)])
+async def test_a_rule_for_any_spelling_applies_to_events(server, path, expected):
+    await server.call("update", "sys/mounts/ldap", {"type": "ldap"})
+    subscribe = 'capabilities = ["list", "subscribe"] subscribe_event_types = ["*"]'
+    rules = f'path "ldap/role/a*" {{ {subscribe} }} path "ldap/role/Team-*" {{ {subscribe} }}'
+    await server.policy("p", rules + ' path "ldap/role/Admin" { capabilities = ["deny"] }')
+    acl = await server.tenant.acl(await server.tenant.tokens.lookup(server.tenant.store, await server.token(["p"])))
+    resolved = await resolve_any(server.tenant.router, server.tenant.store, path)
+    assert acl.may_subscribe(path, "ldap/role-create", names=resolved.names) is expected

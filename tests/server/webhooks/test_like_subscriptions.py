@@ -91,3 +91,25 @@ async def test_a_webhook_gets_what_its_owner_would(server, receiver, monkeypatch
         while not receiver.posted.empty():
             receiver.posted.get_nowait()
     assert compared > ROUNDS
+
+
+async def test_a_rule_for_any_spelling_of_a_name_applies(server, receiver):
+    await server.call("update", "sys/mounts/ldap", {"type": "ldap"})
+    subscribe = 'capabilities = ["list", "subscribe"] subscribe_event_types = ["*"]'
+    rules = f"""
+        path "sys/events/*" {{ capabilities = ["create", "read"] }}
+        path "ldap/role/a*" {{ {subscribe} }}
+        path "ldap/role/Admin" {{ capabilities = ["deny"] }}
+        path "ldap/role/Team-*" {{ {subscribe} }}
+    """
+    await server.policy("p", rules + LAST)
+    token = await server.token(["p"])
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": "*"}, token)
+    received = await live(server, token, "*", "")
+    await asyncio.sleep(0)  # the subscription begins
+    role = {"creation_ldif": "dn: cn=x\nobjectClass: top\n", "deletion_ldif": "dn: cn=x\nchangetype: delete\n"}
+    for name in ("Admin", "Team-1"):
+        await server.call("update", f"ldap/role/{name}", role)
+    await server.call("update", "kv-v2/data/last", {"data": {}})
+    assert [path for _, path in await received] == ["ldap/role/team-1"]
+    assert Event.load((await receiver.next()).body).path == "ldap/role/team-1"
