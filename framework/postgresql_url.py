@@ -90,6 +90,8 @@ class Url:
         if parts.scheme not in ("postgres", "postgresql"):
             raise _wrong("must be postgres://USER:PASSWORD@HOST/DB or host=HOST user=USER password=PASSWORD dbname=DB")
         base, _, query = text.partition("?")
+        # After a "#", asyncpg would ignore the parameters that are checked here, and use the server's defaults instead.
+        base = base.partition("#")[0]
         try:
             given = dict(parse_qsl(query, strict_parsing=bool(query)))
         except ValueError:
@@ -105,6 +107,7 @@ class Url:
         }
         if files is not None:
             _check_files(parts.netloc, given, files)
+        self._files = files
         self._as_nobody = files is not None and not files.all and "sslcert" not in given
         _check(given)
         self.sslmode, self.sslrootcert = given.get("sslmode", "prefer"), given.get("sslrootcert", "")
@@ -126,7 +129,9 @@ class Url:
                 command_timeout=_COMMAND_SECONDS,
                 target_session_attrs="read-write",
                 server_settings=self._settings,
-                loop=_Loop(self._prepare, self._bare if self._as_nobody and "ssl" not in options else None),
+                loop=_Loop(
+                    self._prepare, self._bare if self._as_nobody and "ssl" not in options else None, self._files
+                ),
                 **options,
             )
         except ssl.SSLError:  # may also be a ValueError, although nothing is wrong with the URL
@@ -155,15 +160,19 @@ class _Loop:
     access to it.
 
     ``change`` returns the context for TLS to use instead of asyncpg's, which shows the certificate in the server's home
-    directory or environment.
+    directory or environment. ``files`` restricts the Unix sockets, however asyncpg has arrived at their paths.
     """
 
     def __init__(
-        self, prepare: Callable[[socket.socket], None], change: Callable[[ssl.SSLContext], ssl.SSLContext] | None
+        self,
+        prepare: Callable[[socket.socket], None],
+        change: Callable[[ssl.SSLContext], ssl.SSLContext] | None,
+        files: ServerFiles | None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._prepare = prepare
         self._change = change
+        self._files = files
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._loop, name)
@@ -174,6 +183,13 @@ class _Loop:
         transport, protocol = await self._loop.create_connection(*arguments, **options)
         self._prepare(transport.get_extra_info("socket"))
         return transport, protocol
+
+    async def create_unix_connection(
+        self, factory: Callable[[], asyncio.Protocol], path: str
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        if self._files is not None:
+            self._files.check_url([path], {})
+        return await self._loop.create_unix_connection(factory, path)
 
     async def start_tls(
         self, transport: asyncio.WriteTransport, protocol: asyncio.BaseProtocol, context: ssl.SSLContext, **options: Any
@@ -208,7 +224,10 @@ def _as_url(text: str, values: Mapping[str, str]) -> str:
 def _check_files(address: str, given: dict[str, str], files: ServerFiles) -> None:
     """Raise InvalidRequest if the parameters name something on the server that a mount may not use."""
     address = address.partition("@")[2] or address  # as asyncpg reads it
-    paths = [host for host in f"{unquote(address)},{given.get('host', '')}".split(",") if host.startswith("/")]
+    hosts = f"{unquote(address)},{given.get('host', '')}".split(",")
+    # asyncpg removes the brackets of an IPv6 address before it decides whether a host is a socket.
+    hosts = [host[1:].partition("]")[0] if host.startswith("[") else host for host in hosts]
+    paths = [host for host in hosts if host.startswith("/")]
     paths += [given[name] for name in ("passfile", "service") if name in given]
     files.check_url(paths, {name: given[name] for name in _FILES if given.get(name) and given[name] != "system"})
     if "sslcert" in given and not files.all:  # otherwise, the key could come from the server's home directory

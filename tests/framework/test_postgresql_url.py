@@ -110,6 +110,8 @@ def test_authorities_of_the_system(parameter: str, tmp_path: Path, monkeypatch: 
         "postgres://a@db/x?host={file}",
         "postgres://a@db,{quoted}/x",
         "host=db,{file} user=a",
+        "host=[{file}] user=a",
+        "postgres://a@/x?host=db,[{file}]:5432",
     ],
 )
 def test_a_mount_can_only_name_files_that_it_may_use(url: str, tmp_path: Path) -> None:
@@ -195,3 +197,27 @@ async def test_temporary_failures_are_not_reported_as_a_wrong_url(
     monkeypatch.setattr(asyncpg, "connect", connect)
     with pytest.raises(raised, match=message):
         await Url("postgres://a:b@db/x").connect()
+
+
+def test_a_number_sign_does_not_hide_the_checked_parameters_from_the_driver() -> None:
+    url = Url("postgres://a:b@/x#?host=db&sslmode=require", files=ServerFiles())
+    assert url._text == "postgres://a:b@/x?host=db&sslmode=require"
+
+
+@pytest.mark.parametrize("allowed", [True, False])
+async def test_a_socket_that_the_driver_finds_itself_must_be_allowed_too(
+    allowed: bool, tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = await asyncio.to_thread(tmp_path_factory.mktemp, "pg")  # the path of a socket must be short
+    monkeypatch.setenv("PGHOST", str(directory))
+    connections = []
+
+    def database(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        connections.append(writer)
+        writer.close()
+
+    url = Url("postgres://a:b@/x?port=5432", files=ServerFiles(str(directory) if allowed else ""))
+    async with await asyncio.start_unix_server(database, directory / ".s.PGSQL.5432"):
+        with pytest.raises((asyncpg.PostgresError, OSError) if allowed else InvalidRequest):
+            await url.connect()
+    assert bool(connections) == allowed
