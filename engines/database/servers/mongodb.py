@@ -21,6 +21,7 @@ from .statements import hidden
 with extra("mongodb", "the database plugin for MongoDB"):
     import pymongo
     from pymongo.errors import NotPrimaryError, OperationFailure, PyMongoError
+    from pymongo.server_description import ServerDescription
     from pymongo.uri_parser import split_options
 
 _EXAMPLE = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
@@ -76,7 +77,7 @@ class MongoDb(DatabaseServer):
         name, password = unquote(user.partition(":")[0]), unquote(user.partition(":")[2])
         self._root = RootUser(name, password) if user else RootUser(given.username, given.password)
         self._root_database = query.get("authsource", self._database)
-        self._given = given
+        self._given, self._files = given, files
         options = {}
         if self._root.name:
             options = {"username": self._root.name, "password": self._root.password}
@@ -187,7 +188,7 @@ class MongoDb(DatabaseServer):
 
     def _open(self, **given: Any) -> pymongo.AsyncMongoClient[dict[str, Any]]:
         """Return a client, without connecting. This reads files, so do not call it on the event loop."""
-        options: dict[str, Any] = {**_LIMITS, **given}
+        options: dict[str, Any] = {**_LIMITS, "server_selector": self._permitted, **given}
         with contextlib.ExitStack() as stack:
             for option, text in (
                 ("tlsCAFile", self._given.tls_ca), ("tlsCertificateKeyFile", self._given.tls_certificate_key),
@@ -201,6 +202,17 @@ class MongoDb(DatabaseServer):
                 return pymongo.AsyncMongoClient(self._url, **options)
             except (PyMongoError, OSError, ValueError, TypeError) as error:
                 raise InvalidRequest(f"connection_url, tls_ca or tls_certificate_key: {error}") from None
+
+    def _permitted(self, servers: list[ServerDescription]) -> list[ServerDescription]:
+        """Return the servers that may receive commands. The driver learns the members of a replica set from the
+        database, which could name a Unix socket that the URL may not name."""
+        permitted = []
+        for server in servers:
+            with contextlib.suppress(PermissionError):
+                if server.address[0].endswith(".sock"):
+                    self._files.path(server.address[0])
+                permitted.append(server)
+        return permitted
 
     @property
     def _name(self) -> str:

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
+import struct
+import tempfile
+import uuid
+from functools import partial
+from pathlib import Path
 
+import bson
 import pymongo
 import pytest
 from caveau.engines.database.servers import Credential, DatabaseFailed, Refused, mongodb
 from caveau.engines.database.servers.mongodb import MongoDb
 from caveau.framework.errors import InvalidRequest
+from caveau.framework.server_files import ServerFiles
 from caveau.tests.databases import mongodb as mongodb_server
 from caveau.tests.engines.database.conformance import Conformance
 from caveau.tests.peers import NOWHERE
@@ -251,3 +259,37 @@ async def test_a_server_that_is_gone_is_named(monkeypatch):
         await gone.verify()
     assert "hunter2" not in str(failed.value)
     await gone.close()
+
+
+@pytest.mark.parametrize("allowed", [True, False])
+async def test_a_replica_set_cannot_send_commands_to_a_forbidden_socket(allowed, monkeypatch):
+    monkeypatch.setitem(mongodb._LIMITS, "serverSelectionTimeoutMS", 20_000 if allowed else 300)
+    socket = Path(tempfile.gettempdir(), f"{uuid.uuid4().hex}.sock")  # the driver converts the path to lower case
+    commands = []
+
+    async def member(is_primary, reader, writer):
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
+            while True:
+                size, request_id, _, operation = struct.unpack("<4i", await reader.readexactly(16))
+                if b"connectionStatus" in await reader.readexactly(size - 16):
+                    commands.append(is_primary)
+                status = {"ok": 1, "ismaster": is_primary, "secondary": not is_primary, "setName": "set"}
+                body = bson.encode(status | {"hosts": [seed, str(socket)], "maxWireVersion": 21})
+                # OP_QUERY is followed by OP_REPLY, and OP_MSG by OP_MSG.
+                head, reply = (struct.pack("<iqii", 0, 0, 0, 1), 1) if operation == 2004 else (bytes(5), 2013)
+                writer.write(struct.pack("<4i", 16 + len(head + body), 1, request_id, reply) + head + body)
+
+    async with (
+        await asyncio.start_server(partial(member, False), "127.0.0.1") as secondary,
+        await asyncio.start_unix_server(partial(member, True), socket),
+    ):
+        seed = f"127.0.0.1:{secondary.sockets[0].getsockname()[1]}"
+        files = ServerFiles(str(socket.parent) if allowed else "")
+        database = await asyncio.to_thread(MongoDb, {"connection_url": f"mongodb://{seed}/admin"}, files)
+        try:
+            with contextlib.nullcontext() if allowed else pytest.raises(DatabaseFailed):
+                await database.verify()
+        finally:
+            await database.close()
+            await asyncio.to_thread(socket.unlink)
+    assert commands == ([True] if allowed else [])
