@@ -275,9 +275,10 @@ def _allowed(uri: str, allowed: tuple[str, ...]) -> bool:
         return True
     try:
         wanted = urlsplit(uri)
+        # The user information must match too: for a browser, the host of "http://evil\@localhost/" is "evil".
         return wanted.hostname in _LOOPBACK and any(
-            (known.scheme, known.hostname, known.path, known.query)
-            == (wanted.scheme, wanted.hostname, wanted.path, wanted.query)
+            (known.scheme, known.username, known.password, known.hostname, known.path, known.query)
+            == (wanted.scheme, wanted.username, wanted.password, wanted.hostname, wanted.path, wanted.query)
             for known in map(urlsplit, allowed)
         )
     except ValueError:

@@ -344,3 +344,11 @@ async def test_what_is_shown_has_no_secrets(server, provider):
 async def test_configurations_that_make_no_sense_are_refused(server, provider, values, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", AT + "config", provider.config | values)
+
+
+@pytest.mark.parametrize("user", ["evil.example\\", ":evil", "evil"])
+async def test_a_loopback_redirect_uri_may_differ_only_in_its_port(server, user):
+    role = {"user_claim": "sub", "allowed_redirect_uris": "http://localhost:8250/oidc/callback"}
+    await server.call("update", AT + "role/d", role)
+    assert (await begin(server, role="d", redirect_uri="http://localhost:9000/oidc/callback"))["auth_url"]
+    assert not (await begin(server, role="d", redirect_uri=f"http://{user}@localhost:9000/oidc/callback"))["auth_url"]
