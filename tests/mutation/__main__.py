@@ -26,6 +26,15 @@ def _identity(mutant: Mutant) -> str:
     return hashlib.sha256(f"{mutant.path} {mutant.key} {mutant.source}".encode()).hexdigest()[:20]
 
 
+def _mutants(path: str, resume: bool) -> list[Mutant]:
+    """Return the mutants of a module. Generating them takes seconds, so a resumed run uses a cache."""
+    source = Path(path).read_text()
+    cache = _RESULTS / f"{hashlib.sha256((path + source).encode()).hexdigest()}.json"
+    if not (resume and cache.exists()):
+        cache.write_text(json.dumps([vars(mutant) for mutant in generate(path, source)]))
+    return [Mutant(**fields) for fields in json.loads(cache.read_text())]
+
+
 def _test(name: str, mutants: list[Mutant], options: argparse.Namespace) -> None:
     """Run the tests against the mutants, and append the outcomes to a file. Exits with pytest's status."""
     with (_RESULTS / f"{name}.jsonl").open("a", buffering=1) as results:
@@ -38,8 +47,8 @@ def _test(name: str, mutants: list[Mutant], options: argparse.Namespace) -> None
             "-q",
             "--tb=short",
             "--capture=sys",
-            "-p",
-            "no:cacheprovider",
+            "-pno:cacheprovider",
+            "-pno:schemathesis",
             "-m",
             "not slow and not long and not peer",
         ]
@@ -55,13 +64,13 @@ def _killed(name: str) -> set[str]:
 def _mutate(name: str, options: argparse.Namespace, table: dict[str, Counter[str]]) -> bool:
     """Test one target, add its modules to ``table``, and return whether it passed."""
     recorded = survivors.read(name)
-    mutants = [mutant for path in TARGETS[name].modules for mutant in generate(path, Path(path).read_text())]
+    mutants = [mutant for path in TARGETS[name].modules for mutant in _mutants(path, options.resume)]
     (_RESULTS / f"{name}.jsonl").open("a" if options.resume else "w").close()
     killed = _killed(name)
     pending = [
         mutant
         for mutant in mutants
-        if _identity(mutant) not in killed and not (options.resume and (mutant.key in recorded or mutant.only_text))
+        if _identity(mutant) not in killed and not (options.resume and mutant.key in recorded)
     ]
     print(f"{name}: testing {len(pending)} of {len(mutants)} mutants", flush=True)
     if pending:
@@ -74,13 +83,10 @@ def _mutate(name: str, options: argparse.Namespace, table: dict[str, Counter[str
             return False
     killed, passed = _killed(name), True
     for mutant in mutants:
-        if _identity(mutant) in killed:
-            outcome = ["killed"]
-        else:
-            outcome = ["survived", recorded.pop(mutant.key, "text" if mutant.only_text else "unexplained")]
+        outcome = ["killed"] if _identity(mutant) in killed else ["survived", recorded.pop(mutant.key, "unexplained")]
         table.setdefault(mutant.path, Counter()).update(["mutants", *outcome])
         if "unexplained" in outcome:
-            print(f"survived, line {mutant.lines.start}:    {mutant.key}")
+            print(f"survived, line {mutant.lines[0]}:    {mutant.key}")
             passed = False
     for key in recorded:
         print(f"stale record, because the mutant is killed or no longer exists:    {key}")

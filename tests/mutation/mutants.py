@@ -28,10 +28,9 @@ class Mutant:
     path: str
     function: str  # the qualified name
     first_line: int  # of the function, including its decorators
-    lines: range  # a test can notice the mutant only if it executes one of these
+    lines: list[int]  # a test can notice the mutant only if it executes one of these
     change: str  # does not depend on line numbers, comments or formatting
     source: str  # of the mutated function
-    only_text: bool  # it changes only a log entry, or the wording of an exception
 
     @property
     def key(self) -> str:
@@ -97,6 +96,7 @@ def generate(path: str, source: str) -> Iterator[Mutant]:
     visitor = _Visitor(_OPERATORS, get_ignored_lines(path, source, wrapper, None))
     module = wrapper.visit(visitor)
     functions = dict(_functions(ast.parse(source)))
+    originals = {function: _normalized(function) for function in functions}
     seen: Counter[tuple[str, str]] = Counter()
     for mutation in visitor.mutations:
         if not isinstance(mutation.contained_by_top_level_function, cst.FunctionDef):
@@ -105,25 +105,27 @@ def generate(path: str, source: str) -> Iterator[Mutant]:
         function, name = next(
             (node, name) for node, name in functions.items() if node.lineno <= span.start_line <= node.end_lineno
         )
-        mutated = mutation.contained_by_top_level_function.deep_replace(mutation.original_node, mutation.mutated_node)
-        mutated_source = module.code_for_node(mutated.with_changes(leading_lines=()))
-        change = _describe(_normalized(function), _normalized(ast.parse(mutated_source).body[0]))
-        if re.search(r"\bcast\('?«", change):  # a type annotation
-            continue
-        seen[name, change] += 1
         statement = [
             node
             for node in ast.walk(function)
             if isinstance(node, ast.stmt) and node.lineno <= span.start_line <= node.end_lineno
         ][-1]
+        if _only_text(statement, mutation.original_node):
+            continue
+        mutated = mutation.contained_by_top_level_function.deep_replace(mutation.original_node, mutation.mutated_node)
+        mutated_source = module.code_for_node(mutated.with_changes(leading_lines=()))
+        change = _describe(originals[function], _normalized(ast.parse(mutated_source).body[0]))
+        if re.search(r"\bcast\('?«", change):  # a type annotation
+            continue
+        seen[name, change] += 1
+        last_line = statement.end_lineno if isinstance(statement, _Function) else span.end_line
         yield Mutant(
             path,
             name,
             min(node.lineno for node in (function, *function.decorator_list)),
-            range(statement.lineno, (statement.end_lineno if isinstance(statement, _Function) else span.end_line) + 1),
+            list(range(statement.lineno, last_line + 1)),
             change if seen[name, change] == 1 else f"{change} #{seen[name, change]}",
             mutated_source,
-            _only_text(statement, mutation.original_node),
         )
 
 
@@ -136,6 +138,7 @@ def _functions(module: ast.Module) -> Iterator[tuple[_Function, str]]:
 
 
 def _only_text(statement: ast.stmt, original: cst.CSTNode) -> bool:
+    """Return whether a mutation of ``original`` changes only a log entry or the wording of an exception."""
     match statement:
         case ast.Expr(ast.Call(function)):
             return bool(_LOG_CALL.fullmatch(ast.unparse(function)))

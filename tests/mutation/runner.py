@@ -81,7 +81,12 @@ class Runner:
         """Use the same examples for each mutant, and do not shrink one that fails."""
         phases = [hypothesis.Phase.explicit, hypothesis.Phase.generate]
         hypothesis.settings.register_profile(
-            "mutation", deadline=None, derandomize=True, phases=phases, suppress_health_check=hypothesis.HealthCheck
+            "mutation",
+            max_examples=30,
+            deadline=None,
+            derandomize=True,
+            phases=phases,
+            suppress_health_check=hypothesis.HealthCheck,
         )
         hypothesis.settings.load_profile("mutation")
 
@@ -103,7 +108,7 @@ class Runner:
             if killer:
                 victims[killer].append(mutant)
                 self._kills[mutant.path, mutant.function][killer] += 1
-                self._kills[mutant.path, mutant.lines.start][killer] += 1
+                self._kills[mutant.path, mutant.lines[0]][killer] += 1
             self._report(mutant, killer and killer.nodeid)
         # A test that fails in a forked process anyway, or without the tests before it, proves nothing.
         for trial in self._run((None, [killer]) for killer in victims):
@@ -146,7 +151,7 @@ class Runner:
     def _tests_for(self, mutant: Mutant) -> list[pytest.Item]:
         """Select the tests for a mutant: first those that killed its neighbours, then the quickest."""
         tests = set().union(*(self._tests_by_line[mutant.path, line] for line in mutant.lines))
-        statement, function = self._kills[mutant.path, mutant.lines.start], self._kills[mutant.path, mutant.function]
+        statement, function = self._kills[mutant.path, mutant.lines[0]], self._kills[mutant.path, mutant.function]
         return sorted(tests, key=lambda test: (-statement[test], -function[test], self._cpu_seconds[test]))
 
     def _run(self, waiting: Iterator[tuple[Mutant | None, list[pytest.Item]]]) -> Iterator[_Trial]:

@@ -24,8 +24,12 @@ TARGETS = {
         ["storage/test_shamir.py", *_files("storage/seals", "test_shamir test_static test_group test_keeper")],
     ),
     "unseal": Target(
-        _files("server/seal", "shares root_key unseal init rekey generate_root"),
-        ["server/seal"],
+        _files("server/seal", "shares root_key unseal"),
+        _files("server/seal", "test_shares test_root_key test_unseal test_migration"),
+    ),
+    "rekey": Target(
+        _files("server/seal", "init rekey generate_root"),
+        _files("server/seal", "test_init test_rekey test_generate_root test_pgp"),
     ),
     "raft": Target(
         _files("storage/raft", "election rules replication"),
@@ -33,22 +37,22 @@ TARGETS = {
     ),
     "tokens": Target(
         _files("server/tokens", "entry tokens token_trees accessors"),
-        ["server/tokens", "server/logins/test_token_auth.py"],
+        _files("server/tokens", "test_entry test_accessors test_token_store test_frontier test_tokens"),
     ),
     "leases": Target(
         [*_files("server/leases", "lease leases revocations"), "server/expiry/ttl.py"],
-        ["server/leases", "server/expiry/test_ttl.py"],
+        [*_files("server/leases", "test_lease test_records"), "server/expiry/test_ttl.py"],
     ),
     "wrapping": Target(
         ["server/requests/wrapping.py"],
-        ["server/requests/test_wrapping.py", "server/sys/test_wrapping.py"],
+        _files("server/requests", "test_wrapping test_wrapped_responses"),
     ),
     "acl": Target(
         _files("server/policy", "acl paths grant templating"),
-        _files("server/policy", "test_acl test_templating test_spellings"),
+        _files("server/policy", "test_acl test_decisions test_paths test_templating"),
     ),
     "authorization": Target(
         ["server/pipeline/authorization.py", "server/requests/further.py"],
-        ["server/pipeline", "server/test_further_requests.py"],
+        ["server/pipeline/test_authorization.py", "server/requests/test_further.py"],
     ),
 }
