@@ -33,6 +33,10 @@ class Node:
             self.raft.connected(server.id, True)
 
     def start(self) -> None:
+        self.load()
+        self.round()
+
+    def load(self) -> None:
         self.raft = Raft(
             "a",
             recover(Wal(self.disk), self.state),
@@ -45,7 +49,6 @@ class Node:
             chance=lambda: self.chance,
             timeouts=self.timeouts,
         )
-        self.round()
 
     def half(self) -> None:
         """Up to the disk."""

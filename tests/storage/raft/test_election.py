@@ -120,6 +120,7 @@ def test_the_election_timeout_is_random(chance, timeout):
 def test_a_new_node_waits_for_a_leader():
     node = Node()
     assert node.raft.election.leader_id is None
+    node.take("b", type="would_vote", term=1, granted=True)  # it has not asked
     assert node.wait(1.1) == []
 
 
@@ -165,7 +166,7 @@ def test_responses_of_an_earlier_attempt_do_not_count():
     node.take("b", type="would_vote", term=2, granted=True)
     node.wait(3)
     node.take("c", type="would_vote", term=2, granted=True)
-    assert node.wait(0) == []
+    assert (node.wait(0), node.raft.term) == ([], 1)
     node.take("d", type="would_vote", term=2, granted=True)
     node.wait(0)
     for voter in "bcd":
@@ -196,6 +197,9 @@ def test_a_node_without_connections_does_not_raise_its_term():
     node.take("b", type="would_vote", term=1, granted=True)
     for other in "bc":
         node.raft.connected(other, False)
+    node.round()
+    node.raft.connected("b", True)
+    node.take("c", type="would_vote", term=1, granted=True)  # too late
     node.wait(0)
     assert node.raft.term == 0
 
@@ -310,3 +314,17 @@ def test_a_later_term_cancels_a_leadership_transfer():
     node.take("b", type="timeout_now", term=2)
     node.take("c", type="newer_term", term=3)
     assert "request_vote" not in kinds(node.wait(0))
+
+
+def test_a_node_whose_start_took_long_also_begins_with_a_pre_vote():
+    node = Node()
+    node.load()
+    node.raft.connected("b", True)
+    assert kinds(node.wait(3)) == {"ask_vote"}
+
+
+def test_any_message_of_a_leader_cancels_the_first_pre_vote():
+    node = pre_candidate()
+    node.take("b", type="confirmed", term=1, index=1)
+    node.take("c", type="would_vote", term=1, granted=True)
+    assert node.wait(0) == []

@@ -250,6 +250,54 @@ def test_a_change_of_members_keeps_the_progress_of_followers():
     }  # fmt: skip
 
 
+def test_a_new_voter_has_time_to_respond():
+    node = Node(members("a"))
+    node.wait(5)
+    node.raft.replication.append(commands.configuration(members("ab")))
+    node.wait(0)
+    node.wait(0.5)
+    assert node.raft.is_leader
+
+
+def test_the_only_voter_reveals_its_term_only_when_that_is_on_disk():
+    node = Node(members("a", "b"))
+    node.load()
+    node.raft.connected("b", True)
+    assert (node.round(), node.raft.is_leader) == ([], True)
+    assert appends(node.round()) == [(1, [2]), (2, [])]
+
+
+def test_a_reconnected_follower_never_has_to_compare_the_first_entry_of_the_log():
+    node = Node()
+    node.lead()
+    assert all(each.voter for each in node.raft.replication.followers.values())
+    node.raft.connected("b", True)
+    assert appends(node.round()) == [(1, [2])]
+    node.answer("b", 2, success=False)
+    node.raft.connected("b", True)
+    assert appends(node.round()) == [(1, [2])]
+
+
+def test_the_last_part_of_a_backlog_is_not_held_back():
+    node = leader()
+    node.congested = {"b", "c"}
+    for _ in range(2):
+        propose(node, size=600_000)
+        node.round()
+    node.congested = {"c"}
+    node.raft.replication.send()
+    assert appends(node.sent) == [(20, [21]), (21, [22])]
+
+
+def test_a_slow_follower_lengthens_the_timeout_only_while_it_is_connected():
+    node = leader()
+    node.answer("b", 21, sent=node.now - 0.5)
+    assert node.timeouts.election > 0.8
+    node.raft.connected("b", False)
+    node.answer("c", 21)
+    assert node.timeouts.election == 0.8
+
+
 # A follower
 
 
@@ -341,3 +389,10 @@ def test_a_follower_reveals_no_term_that_is_not_on_its_disk():
     node.append(prev=5, prev_term=1, term=2)
     node.raft.replication.still_here("b", {"term": 2, "lease": 0.5, "seq": 7, "sent": 2.0})
     assert node.sent == []
+
+
+@pytest.mark.parametrize("last", [1, 6])
+def test_a_follower_accepts_an_append_whose_known_entries_span_terms(last):
+    node = follower()
+    node.append(*(entry(index) for index in range(2, last + 1)), prev=1, prev_term=0, term=1)
+    assert acks(node.round()) == [(last + 1, True)]
