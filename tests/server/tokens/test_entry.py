@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import json
 
 import pytest
 from caveau.framework.errors import PermissionDenied, StoredByNewer
-from caveau.server.tokens.tokens import TokenEntry
+from caveau.server.tokens.tokens import TokenEntry, key_of_lease
 
 
 async def made(server, later, type_="service"):
@@ -60,3 +62,43 @@ def test_the_first_versions_can_read_every_list():
     old, free, bound = (json.loads(entry._replace(later=each).dump()) for each in ({}, {"a?": 1}, {"a": 1}))
     assert (len(old), len(free), len(bound)) == (22, 23, 23)
     assert (old[7], free[7], bound[7]) == (3, 3, -1)
+
+
+def test_an_entry_with_a_restriction_keeps_its_uses():
+    entry = TokenEntry("a", ("default",), num_uses=3, later={"only_on": "mondays"}, key="k")
+    assert TokenEntry.load("k", entry.dump()) == entry
+
+
+def test_later_fields_have_defaults():
+    plain, entry = TokenEntry(), TokenEntry(later={"browser?": "Firefox", "creator?": ["entity", "team"]})
+    assert (plain.browser, plain.creator) == ("", None)
+    assert (entry.browser, entry.creator) == ("Firefox", ("entity", "team"))
+
+
+def test_the_lifetime_of_an_entry():
+    entry = TokenEntry(creation_time=100.0, expire_time=160.0)
+    assert (entry.granted, entry._replace(last_renewal=150.0).granted) == (60, 10)
+    assert [entry.ttl(now) for now in (100.5, 160.0, 200.0)] == [59, 0, 0]
+    assert (TokenEntry(creation_time=100.0).granted, TokenEntry().ttl(100.0)) == (0, 0)
+
+
+def test_only_the_root_policy_makes_a_root_token():
+    assert TokenEntry(policies=("a", "root")).is_root
+    assert not TokenEntry(policies=("a",)).is_root
+
+
+def test_bound_cidrs_restrict_addresses():
+    bound = TokenEntry(bound_cidrs=("10.0.0.0/8",))
+    assert (bound.allows_address("10.0.0.1"), bound.allows_address("11.0.0.1")) == (True, False)
+    assert TokenEntry().allows_address("11.0.0.1")
+
+
+@pytest.mark.parametrize(("namespace", "named"), [("", b"root"), ("team", b"team")])
+def test_a_token_without_an_entity_is_a_client_by_its_policies_and_namespace(namespace, named):
+    entry = TokenEntry(policies=("b", "a"), namespace=namespace)
+    assert base64.b64decode(entry.client_id) == hashlib.sha256(b"a\x7fb\x00" + named).digest()
+    assert entry._replace(entity_id="e").client_id == "e"
+
+
+def test_the_lease_of_a_secret_belongs_to_no_token():
+    assert key_of_lease("db/creds/web/" + "a" * 24, b"{}") == ""

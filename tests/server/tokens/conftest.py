@@ -1,0 +1,8 @@
+import pytest
+
+from .bare import BareTokens
+
+
+@pytest.fixture
+def bare():
+    return BareTokens()
