@@ -54,6 +54,7 @@ def test_fractions_of_a_second_take_nothing_away(wanted, system_max, start, dela
     ],
 )  # fmt: skip
 def test_reduced_lifetimes_come_with_a_warning(asked, ttl, warning):
+    asked = dict(asked)
     age = asked.pop("age", 0)
     life = grant(**({"wanted": 0} | asked), default=600, system_max=3600, start=0.0, now=float(age))
     assert (life.ttl, life.warnings) == (ttl, [warning] if warning else [])
@@ -65,3 +66,18 @@ def test_reduced_lifetimes_come_with_a_warning(asked, ttl, warning):
 )
 def test_duration_text(number, text):
     assert duration_text(number) == text
+
+
+@pytest.mark.parametrize(
+    ("arguments", "ttl", "warned"),
+    [
+        ({"period": 1}, 1, False),
+        ({"period": 3600}, 3600, False),
+        ({"period": 60, "explicit_max": 1}, 0, True),
+        ({"period": 60, "explicit_max": 130}, 30, True),
+        ({"period": 60, "max_ttl": 50}, 50, True),
+    ],
+)
+def test_the_limits_of_a_period(arguments, ttl, warned):
+    life = grant(wanted=0, default=600, system_max=3600, start=1000.0, now=1100.0, **arguments)
+    assert (life.ttl, bool(life.warnings)) == (ttl, warned)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from caveau.framework import Lease
-from caveau.server.leases.lease import LeaseEntry, described, lifetime, retry_delay
+from caveau.server.leases.lease import LeaseEntry, described, lifetime, reason, retry_delay
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -44,3 +44,41 @@ def test_a_record_reads_as_it_was_written():
 def test_a_lease_without_an_end_shows_a_ttl_of_zero():
     shown = described("a/hx", "a", 0.0, 0.0, 0.0, renewable=False, now=5.0)
     assert (shown["ttl"], shown["expire_time"], shown["renewable"]) == (0, None, False)
+
+
+def test_the_description_of_a_lease():
+    assert described("a/x", "a", 0.0, 120.0, 60.0, renewable=True, now=60.5) == {
+        "id": "a/x",
+        "path": "a",
+        "issue_time": "1970-01-01T00:00:00Z",
+        "last_renewal": "1970-01-01T00:01:00Z",
+        "expire_time": "1970-01-01T00:02:00Z",
+        "renewable": True,
+        "ttl": 59,
+    }
+    for now in (120.0, 130.0):
+        expired = described("a/x", "a", 0.0, 120.0, 0.0, renewable=True, now=now)
+        assert (expired["ttl"], expired["renewable"], expired["last_renewal"]) == (0, False, None)
+    assert described("a/x", "a", 0.0, 0.0, 0.0, renewable=True, now=5.0)["renewable"]
+
+
+def test_an_engine_gets_the_fields_of_its_lease():
+    entry = LeaseEntry("db/x", "user", 1.5, 2.5, 2.5, 10, 20, False, {"user": "a"})
+    assert entry.lease() == Lease("user", 10, 20, False, {"user": "a"}, "db/x", 1.5)
+
+
+def test_a_lease_that_its_batch_token_shortens_keeps_its_warning():
+    lease = Lease("k", 200)
+    assert lifetime(lease, (50, 100), 0, 1000.0).ttl == 100
+    for bound, ttl in [(1030.5, 30), (1000.5, 0), (900.0, 0)]:
+        life = lifetime(lease, (50, 100), 0, 1000.0, bound)
+        assert (life.ttl, len(life.warnings)) == (ttl, 1)
+
+
+def test_the_first_retry_is_after_ten_seconds_and_each_varies_by_a_quarter():
+    assert [retry_delay(1, 0.0), retry_delay(1, 1.0), retry_delay(3, 0.5)] == [7.5, 12.5, 40.0]
+
+
+def test_every_failure_has_a_message():
+    errors = [TimeoutError(), OSError("refused"), OSError()]
+    assert list(map(reason, errors)) == ["no answer within 60 seconds", "refused", "OSError"]
