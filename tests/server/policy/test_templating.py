@@ -3,7 +3,7 @@ from dataclasses import dataclass, field
 import pytest
 from caveau.framework.errors import PermissionDenied
 from caveau.server.policy import ACL, parse_policy
-from caveau.server.policy.templating import render
+from caveau.server.policy.templating import check_filter_path, check_template, fill_filter_path, render, render_rule
 
 
 @dataclass(frozen=True)
@@ -132,3 +132,63 @@ def test_slashes_in_values_can_be_forbidden() -> None:
 def test_values_in_settings_of_engines_have_neither_slashes_nor_wildcards(key: str) -> None:
     with pytest.raises(PermissionDenied, match="forbidden value"):
         render(f"{{{{identity.entity.metadata.{key}}}}}.example.com", Entity())
+
+
+@pytest.mark.parametrize("path", ["{{a", "a}}", "{{a}}/{{b", "a}}{{b}}{{c}}"])
+def test_unbalanced_braces_are_rejected(path: str) -> None:
+    with pytest.raises(ValueError, match="unbalanced templating characters"):
+        check_template(path)
+
+
+def test_text_after_a_template_is_literal() -> None:
+    path = "{{identity.entity.name}}}}/{{identity.entity.id}}"
+    check_template(path)
+    assert render(path, Entity()) == "ann}}/e-1"
+
+
+@pytest.mark.parametrize(("value", "flag"), [("a/b", "slashes"), ("a+", "wildcards"), ("*", "wildcards"), ("X", "")])
+def test_each_flag_allows_only_its_own_characters(value: str, flag: str) -> None:
+    entity, text = Entity(name=value), "{{identity.entity.id}}.{{identity.entity.name}}"
+    for name in ("slashes", "wildcards"):
+        if flag in (name, ""):
+            assert render(text, entity, **{name: True}) == f"e-1.{value}"
+        else:
+            with pytest.raises(PermissionDenied, match="forbidden value"):
+                render(text, entity, **{name: True})
+
+
+@pytest.mark.parametrize(
+    ("rule", "name", "slashes", "barred"),
+    [
+        ("a/{{id}}/{{name}}/b", "x/y", False, "/"),
+        ("a/{{id}}/{{name}}/b", "x", False, ""),
+        ("a/{{name}}", "x/y", None, ""),
+        ("a/{{name}}", "*", None, "*"),
+        ("a/{{name}}*", "+", None, "+"),
+        ("+/{{id}}/+/{{name}}/+*", "x", None, ""),
+        ("a/+{{name}}", "", None, "+"),
+    ],
+)
+def test_the_character_that_bars_a_rule(rule: str, name: str, slashes: bool | None, barred: str) -> None:
+    flags = {} if slashes is None else {"slashes": slashes}
+    path = rule.replace("{{id}}", "e-1").replace("{{name}}", name)
+    assert render_rule(rule.replace("{{", "{{identity.entity."), Entity(name=name), **flags) == (path, barred)
+
+
+def test_keys_of_metadata_can_contain_dots() -> None:
+    entity = Entity(aliases={"u": Thing("id", "name", {"a.b": "1"}, {"a.b": "2"})})
+    assert render("{{identity.entity.aliases.u.metadata.a.b}}", entity) == "1"
+    assert render("{{identity.entity.aliases.u.custom_metadata.a.b}}", entity) == "2"
+    assert render("{{identity.entity.custom_metadata.a}}", entity) is None
+
+
+def test_a_filter_path_has_the_key_and_optionally_the_path() -> None:
+    check_filter_path("{{.path}}x/{{ .key }}")
+    assert fill_filter_path("{{.path}}x/{{ .key }}", "a/", "b") == "a/x/b"
+    for template, problem in [
+        ("{{.path}}", "must contain"),
+        ("{{.key}}{{.a}}", "may only"),
+        ("{{{.key}}{", "may only"),
+    ]:
+        with pytest.raises(ValueError, match=problem):
+            check_filter_path(template)
