@@ -1,0 +1,186 @@
+"""Authentication and authorization of a request, and what the audit log is told about them."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+from caveau.framework import Params, Response
+from caveau.framework.errors import NotFound, PermissionDenied, UnsupportedPath
+from caveau.server.mounts.layout import visits
+from caveau.server.mounts.path_names import PathName
+from caveau.server.pipeline import authorization
+from caveau.server.requests.control_group import NeedsApproval
+from caveau.server.requests.request import CoreRequest, Incoming, Outcome
+
+RULES = """
+path "sys/internal/ui/resultant-acl" { capabilities = ["read"] }
+path "a/*" { capabilities = ["read", "list"] pagination_limit = 2 }
+path "a/Ann" { capabilities = ["deny"] }
+path "new/Ann" { capabilities = ["create"] }
+path "bound" { capabilities = ["read"] required_parameters = ["n"] min_wrapping_ttl = 5 }
+path "held" {
+  capabilities = ["read", "sudo"]
+  control_group = {
+    ttl = 60
+    factor "two" { controlled_capabilities = ["sudo"] identity { group_names = ["g"] } }
+  }
+}
+"""
+NAME = (PathName(1, 0, str.lower),)
+
+
+class Audit:
+    decision = request = None
+
+    def found(self, request, decision):
+        self.request, self.decision = request, decision
+
+
+def route(**flags):
+    return SimpleNamespace(**{"sudo": False, "any_token": False, "exists": None, "params": Params} | flags)
+
+
+@pytest.fixture
+async def request_for(server):
+    """Create a request of a token with ``RULES``, whose policies are loaded."""
+    await server.policy("p", RULES)
+    tenant = server.tenant
+    token = await tenant.tokens.lookup(tenant.store, await server.token(["p"]))
+
+    async def create(op, path, data=None, **fields):
+        incoming = Incoming("", op, path, data=data or {}, outcome=Outcome(audit=Audit()), **fields)
+        request = CoreRequest(op, path, None, incoming.data, incoming=incoming, tenant=tenant, token=token)
+        request.path_names = NAME if "/" in path else ()
+        await authorization.load_policies(request)
+        return request
+
+    return create
+
+
+async def test_a_token_is_valid_in_its_namespace_and_below_and_from_its_addresses(server):
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "auth/token/roles/near", {"token_bound_cidrs": "10.0.0.0/8"})
+    root = server.tenant
+    team, _ = await root.namespaces.select(Incoming("", "read", "x", namespace="team/"))
+    inner = (await server.call("update", "auth/token/create", {"policies": ["x"]}, namespace="team/")).auth[
+        "client_token"
+    ]
+    bound = await server.token(["default"], at="auth/token/create/near")
+    for tenant, token, address, valid in [
+        (team, inner, "", True),
+        (root, inner, "", False),
+        (team, bound, "10.0.0.1", True),
+        (root, bound, "11.0.0.1", False),
+        (root, "unknown", "", False),
+    ]:
+        incoming = Incoming("", "read", "x", token, remote_address=address)
+        assert (await authorization.authenticate(tenant, root.store, incoming) is not None) is valid
+        assert incoming.outcome.invalid_token is (token == "unknown")
+
+
+async def test_policies_of_a_parent_namespace_see_the_full_path(server):
+    await server.call("update", "sys/namespaces/team")
+    await server.policy("p", 'path "team/*" { capabilities = ["create", "read", "update"] }')
+    token = await server.token(["p"])
+    prefix = visits(server.tenant.tokens.hash(token))
+    await server.call("update", "sys/mounts/kv", {"type": "kv"}, namespace="team/")
+    await server.call("update", "kv/a", {"a": 1}, token, namespace="team/")
+    with pytest.raises(NotFound):
+        await server.call("read", "cubbyhole/a", token=token, namespace="team/")
+    assert await server.keys_stored(prefix) == []
+    await server.call("update", "cubbyhole/a", {"a": 1}, token, namespace="team/")
+    (visit,) = await server.keys_stored(prefix)
+    assert await server.tenant.store.get(visit) == b""
+    with pytest.raises(UnsupportedPath):
+        await server.call("read", "missing/a", token=token, namespace="team/")
+
+
+@pytest.mark.parametrize("by_creator", [False, True])
+async def test_a_disabled_entity_loses_its_tokens_and_those_it_has_created(server, request_for, by_creator):
+    id_ = (await server.call("update", "identity/entity", {"name": "ann"})).data["id"]
+    request = await request_for("update", "cubbyhole/a")
+    request.token = request.token._replace(**{"later": {"creator?": [id_, ""]}} if by_creator else {"entity_id": id_})
+    request.mount = server.tenant.router.owner("cubbyhole/a")[0]
+
+    async def load(txn):
+        request.root = txn
+        await authorization.load_policies(request)
+
+    await server.tenant.store.run(load)
+    assert await server.keys_stored(visits(request.token.key)) == []
+    await server.call("update", f"identity/entity/id/{id_}", {"disabled": True})
+    with pytest.raises(PermissionDenied):
+        await server.tenant.store.run(load)
+
+
+@pytest.mark.parametrize("check", [authorization.authorize, authorization.authorize_without_body])
+async def test_a_denial_is_audited_and_explained(request_for, check):
+    check(await request_for("read", "a/bob"), route())
+    request = await request_for("read", "a/ann")
+    with pytest.raises(PermissionDenied, match="permission denied") as denial:
+        check(request, route())
+    audit = request.incoming.outcome.audit
+    assert (audit.request, audit.decision.path) == (request, "a/Ann")
+    assert (str(denial.value), denial.value.hint) == (
+        authorization.DENIED,
+        'Your rule for "a/Ann" does not grant "read".',
+    )
+    with pytest.raises(PermissionDenied) as denial:
+        check(await request_for("read", "other"), route())
+    assert 'path "other"' in denial.value.hint
+    with pytest.raises(PermissionDenied):
+        check(await request_for("read", "a/bob"), route(sudo=True))
+
+
+async def test_the_body_of_a_write_is_read_if_it_may_create_something(request_for):
+    authorization.authorize_without_body(await request_for("update", "new/ann"), route(exists="exists"))
+    authorization.authorize_without_body(await request_for("read", "a/bob"), route(exists="exists"))
+    with pytest.raises(PermissionDenied):
+        authorization.authorize_without_body(await request_for("update", "new/ann"), route())
+
+
+async def test_conditions_see_the_data_and_the_wrapping_ttl(server, request_for):
+    request = await request_for("read", "bound", {"n": 1}, wrap_ttl=5)
+    assert authorization.authorize(request, route()) is request.decision
+    assert (request.decision.path, request.data) == ("bound", {"n": 1})
+    problem = NotFound()
+    assert await authorization.error_without_route(server.tenant, request.token, request.incoming, problem) is problem
+    assert request.incoming.outcome.audit.decision == request.decision
+
+
+async def test_a_missing_route_is_revealed_only_to_callers_whose_policies_cover_it(server, request_for):
+    request = await request_for("read", "other")
+    error = await authorization.error_without_route(server.tenant, request.token, request.incoming, NotFound())
+    assert (type(error), str(error)) == (PermissionDenied, authorization.DENIED)
+    assert 'path "other" { capabilities = ["read"] }' in error.hint
+    error = await authorization.error_without_route(server.tenant, None, request.incoming, NotFound())
+    assert type(error) is PermissionDenied
+
+
+async def test_a_request_is_held_until_its_factors_are_approved(request_for):
+    authorization.authorize(await request_for("read", "held"), route())
+    request = await request_for("read", "held")
+    with pytest.raises(NeedsApproval) as held:
+        authorization.authorize(request, route(sudo=True))
+    audit = request.incoming.outcome.audit
+    assert (audit.request, audit.decision.path, request.decision) == (request, "held", None)
+    assert (held.value.token, held.value.factors, held.value.ttl) == (request.token, audit.decision.control.sudo, 60)
+    authorization.authorize(await request_for("read", "held", approved=held.value.factors), route(sudo=True))
+
+
+@pytest.mark.parametrize(("given", "used"), [(None, 2), (0, 2), ("0", 2), (1, 1), ("many", "many")])
+async def test_the_pagination_limit_is_the_default_limit(request_for, given, used):
+    request = await request_for("list", "a/b/", {"after": "x", "limit": given})
+    authorization.authorize(request, route())
+    assert request.data == {"after": "x", "limit": used}
+
+
+async def test_hidden_keys_are_removed_from_every_part_of_a_list(request_for):
+    request = await request_for("list", "a/")
+    response = Response(data={"keys": ["Ann", "bob"], "info": {"Ann": 1, "bob": 2}, "more": ("Ann", {}), "count": 2})
+    authorization.filter_keys(request, "{{.path}}{{.key}}", response)
+    assert response.data == {"keys": ["bob"], "info": {"bob": 2}, "more": [{}], "count": 2}
+    for data in (None, {"other": ["Ann"]}):
+        authorization.filter_keys(request, "{{.path}}{{.key}}", response := Response(data=data))
+        assert response.data == data

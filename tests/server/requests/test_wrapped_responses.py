@@ -1,0 +1,163 @@
+"""What is stored for a wrapped response, and which responses and tokens qualify."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from caveau.framework import Response
+from caveau.framework.errors import InvalidRequest, PermissionDenied, Unavailable
+from caveau.framework.messages import WrapInfo
+from caveau.server.mounts.layout import cubbyhole
+from caveau.server.requests import wrapping
+from caveau.server.requests.request import Incoming, Outcome
+
+UNWRAP, REWRAP, LOOKUP = (f"sys/wrapping/{name}" for name in ("unwrap", "rewrap", "lookup"))
+
+
+async def wrap(tenant, response, ttl=60.0):
+    return (await tenant.store.run(lambda txn: wrapping.wrap(tenant, txn, response, "kv/a", ttl, "first"))).wrap_info
+
+
+async def unwrap(tenant, token, wrap_ttl=None):
+    async def handler(txn):
+        incoming = Incoming("second", "update", UNWRAP, wrap_ttl=wrap_ttl)
+        request = SimpleNamespace(id="second", incoming=incoming, tenant=tenant, root=txn)
+        return await wrapping.unwrapped(request, (await wrapping.look_up(tenant, txn, token))[1])
+
+    return await tenant.store.run(handler)
+
+
+@pytest.fixture
+async def team(server):
+    """The tenant of a child namespace."""
+    await server.call("update", "sys/namespaces/team")
+    return (await server.tenant.namespaces.select(Incoming("", "read", "x", namespace="team/")))[0]
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({}, False),
+        ({"data": {}}, True),
+        ({"warnings": ["w"]}, True),
+        ({"warnings": ["w"], "status": 200}, True),
+        ({"warnings": ["w"], "status": 202}, False),
+        ({"warnings": ["w"], "bare": True}, False),
+        ({"data": {}, "status": 399}, True),
+        ({"data": {}, "status": 400}, False),
+        ({"auth": {"a": 1}, "status": 202}, True),
+        ({"body": b"x"}, True),
+        ({"body": b"", "data": {}}, False),
+        ({"stream": iter(())}, True),
+        ({"data": {}, "wrap_info": WrapInfo("", "", 1, 0.0, "")}, False),
+    ],
+)
+def test_which_responses_have_content_to_wrap(fields, expected):
+    assert wrapping.has_content(Response(**fields)) is expected
+
+
+@pytest.mark.parametrize(("requested", "ttl"), [(0.5, 1), (60.9, 60), (1e9, 768 * 3600)])
+async def test_the_stored_form_of_a_wrapped_response(server, team, requested, ttl):
+    info, now = await wrap(team, Response(data={"a": 1}, accessor="inner"), requested), server.clock.time()
+    entry = await team.tokens.lookup(team.store, info.token)
+    assert info == WrapInfo(info.token, entry.accessor, ttl, now, "kv/a", "inner")
+    assert (entry.policies, entry.path, entry.num_uses, entry.namespace) == (
+        ("response-wrapping",), "kv/a", 1, team.namespace.id,
+    )  # fmt: skip
+    assert (entry.creation_time, entry.expire_time, entry.explicit_max_ttl) == (now, now + ttl, ttl)
+    response, about = [
+        json.loads(await team.store.get(cubbyhole(entry.key) + name)) for name in ("response", "wrapinfo")
+    ]
+    assert json.loads(response["response"]).items() >= {"request_id": "first", "data": {"a": 1}}.items()
+    times = {"creation_time": now, "creation_ttl": max(1, int(requested))}
+    assert about == {"creation_path": "kv/a", "wrapped_accessor": "inner", **times}
+
+
+async def test_a_wrapping_token_lives_no_longer_than_other_tokens(server):
+    await server.call("update", "sys/auth/token/tune", {"default_lease_ttl": 10, "max_lease_ttl": 20})
+    assert (await wrap(server.tenant, Response(data={}))).ttl == 20
+
+
+async def test_an_unwrapped_response_has_the_id_of_the_new_request(server):
+    info = await wrap(server.tenant, Response(auth={"accessor": "inner"}))
+    response = await unwrap(server.tenant, info.token)
+    assert (info.wrapped_accessor, response.bare) == ("inner", True)
+    assert (response.data["request_id"], response.data["auth"]) == ("second", {"accessor": "inner"})
+
+
+@pytest.mark.parametrize(
+    ("given", "restored"),
+    [
+        ({"body": b"x", "content_type": "text/plain", "status": 201, "headers": {"A": "b"}}, {}),
+        ({"data": {"a": 1}, "bare": True}, {"body": b'{"a":1}\n', "status": 200}),
+    ],
+)
+async def test_a_raw_response_is_restored(server, given, restored):
+    info = await wrap(server.tenant, Response(**given))
+    assert await unwrap(server.tenant, info.token) == Response(**restored or given)
+
+
+async def test_a_new_wrapping_token_starts_its_lifetime_now(server, team):
+    first = await wrap(team, Response(data={}))
+    server.clock.advance(30)
+    root, now = server.tenant, server.clock.time()
+    rewrapped = (await root.store.run(lambda txn: wrapping.rewrap(root, txn, first.token))).wrap_info
+    assert (rewrapped.creation_time, rewrapped.ttl) == (now, 60)
+    assert await root.tokens.lookup(root.store, first.token) is None
+    server.clock.advance(1)
+    again = (await unwrap(team, rewrapped.token, 0.5)).wrap_info
+    assert (again.creation_time, again.ttl, again.creation_path) == (now + 1, 1, UNWRAP)
+    assert {root.tokens.namespace_of(info.token) for info in (rewrapped, again)} == {team.namespace.id}
+
+
+@pytest.mark.parametrize("name", ["response", "wrapinfo"])
+async def test_a_wrapping_token_without_its_data_is_invalid(server, name):
+    tenant = server.tenant
+    info = await wrap(tenant, Response(data={}))
+    await tenant.store.remove(cubbyhole(tenant.tokens.hash(info.token)) + name)
+    with pytest.raises(InvalidRequest, match="wrapping token is not valid"):
+        await unwrap(tenant, info.token)
+
+
+async def test_an_ordinary_token_cannot_pose_as_a_wrapping_token(server):
+    token = await server.token(["default"])
+    await server.call("update", "cubbyhole/response", {"response": "{}"}, token)
+    await server.call(
+        "update", "cubbyhole/wrapinfo", {"creation_path": "", "creation_time": 0, "creation_ttl": 1}, token
+    )
+    with pytest.raises(InvalidRequest, match="wrapping token is not valid"):
+        await wrapping.check(server.tenant, Incoming("", "update", UNWRAP, token))
+
+
+async def test_the_token_of_a_request_that_awaits_approval_cannot_be_rewrapped(server):
+    tenant = server.tenant
+    entry, info = await tenant.store.run(
+        lambda txn: wrapping.issue(tenant, txn, "control-group", "kv/a", 60, server.clock.time(), "")
+    )
+    assert await wrapping.check(tenant, Incoming("", "update", UNWRAP, info.token)) == entry
+    assert await wrapping.check(tenant, Incoming("", "update", LOOKUP, info.token)) is None
+    with pytest.raises(InvalidRequest):
+        await wrapping.check(tenant, Incoming("", "update", REWRAP, info.token))
+
+
+async def test_a_response_of_a_locked_namespace_cannot_be_unwrapped_from_outside(server, team):
+    info = await wrap(team, Response(data={}))
+    await server.call("update", "sys/namespaces/api-lock/lock/team")
+    with pytest.raises(Unavailable):
+        await wrapping.check(server.tenant, Incoming("", "update", UNWRAP, info.token))
+
+
+@pytest.mark.parametrize(
+    ("path", "data", "invalid", "error", "message"),
+    [
+        (UNWRAP, {}, True, InvalidRequest, "wrapping token is not valid"),
+        (UNWRAP, {"token": "other"}, True, PermissionDenied, "invalid token"),
+        ("kv/a", {}, True, PermissionDenied, "invalid token"),
+        ("kv/a", {}, False, PermissionDenied, "^permission denied$"),
+    ],
+)
+def test_the_error_for_a_token_that_is_not_accepted(path, data, invalid, error, message):
+    with pytest.raises(error, match=message):
+        raise wrapping.refusal(Incoming("", "update", path, "own", data, outcome=Outcome(invalid_token=invalid)))
