@@ -129,7 +129,9 @@ class PathRules(Generic[T]):
         """The patterns for ``path``. Of those without ``+``, only the longest."""
         for length in self._lengths:
             if length <= len(path) and (value := self.prefixes.get(path[:length])) is not None:
-                yield _rank(path[:length] + "*"), value
+                # Not ``_rank``: a ``+`` in a literal prefix is no wildcard, and must not lower its priority.
+                text = path[:length].encode()
+                yield (len(text), False, 0, len(text), text), value
                 break
         if self.wild:
             yield from self._walk(path)

@@ -200,7 +200,9 @@ def test_a_rule_for_any_spelling_of_a_name_applies():
         assert not decide("list", "u/Ann/").allowed
         assert not decide("update", "u/bob", CASE_SENSITIVE_NAME).allowed
     assert (here.capabilities("u/bob", NAME), here.capabilities("u/cy/", NAME)) == (["update"], ["list"])
-    assert acl(rule("u/Cy/", "read")).capabilities("u/cy", NAME) == ["read"]
+    assert acl(rule("u/Cy/", "read")).capabilities("u/cy", [PathName(1, 0, lambda name: name.lower().strip("/"))]) == [
+        "read"
+    ]
 
 
 def test_a_more_specific_rule_for_a_similar_path_can_only_deny():

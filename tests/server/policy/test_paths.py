@@ -96,6 +96,6 @@ def test_the_specificity_of_a_rule_does_not_depend_on_its_letters():
     assert specificity("a/+/bb") > specificity("a/+/b") > specificity("a/+/+/b")
 
 
-def test_a_literal_path_is_exact_unless_it_is_a_prefix_and_then_precedes_the_same_pattern():
-    rules = PathRules({"c/+/*": "pattern"}, {("a", False): "exact", ("c/+/", True): "literal"})
+def test_a_literal_path_is_exact_unless_it_is_a_prefix_and_then_precedes_patterns():
+    rules = PathRules({"c/+/*": "pattern", "c/+/d": "pattern"}, {("a", False): "exact", ("c/+/", True): "literal"})
     assert [rules.find(path) for path in ("ab", "c/+/d", "c/x/d")] == [None, "literal", "pattern"]
