@@ -48,8 +48,8 @@ TARGETS = {
         _files("server/requests", "test_wrapping test_wrapped_responses"),
     ),
     "acl": Target(
-        _files("server/policy", "acl paths grant templating"),
-        _files("server/policy", "test_acl test_decisions test_paths test_templating"),
+        _files("server/policy", "acl paths grant templating respelled"),
+        _files("server/policy", "test_acl test_decisions test_paths test_respelled test_templating"),
     ),
     "authorization": Target(
         ["server/pipeline/authorization.py", "server/requests/further.py"],

@@ -51,6 +51,7 @@ async def request_for(server):
     async def create(op, path, data=None, **fields):
         incoming = Incoming("", op, path, data=data or {}, outcome=Outcome(audit=Audit()), **fields)
         request = CoreRequest(op, path, None, incoming.data, incoming=incoming, tenant=tenant, token=token)
+        request.root = tenant.store
         request.path_names = NAME if "/" in path else ()
         await authorization.load_policies(request)
         return request
@@ -179,8 +180,35 @@ async def test_the_pagination_limit_is_the_default_limit(request_for, given, use
 async def test_hidden_keys_are_removed_from_every_part_of_a_list(request_for):
     request = await request_for("list", "a/")
     response = Response(data={"keys": ["Ann", "bob"], "info": {"Ann": 1, "bob": 2}, "more": ("Ann", {}), "count": 2})
-    authorization.filter_keys(request, "{{.path}}{{.key}}", response)
+    await authorization.filter_keys(request, "{{.path}}{{.key}}", response)
     assert response.data == {"keys": ["bob"], "info": {"bob": 2}, "more": [{}], "count": 2}
     for data in (None, {"other": ["Ann"]}):
-        authorization.filter_keys(request, "{{.path}}{{.key}}", response := Response(data=data))
+        await authorization.filter_keys(request, "{{.path}}{{.key}}", response := Response(data=data))
         assert response.data == data
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+async def test_a_list_filter_applies_the_rules_for_other_spellings_of_a_name(server, namespace):
+    if namespace:
+        await server.call("update", "sys/namespaces/team")
+    path = f"{namespace}sys/policies/acl/"
+    for name in ("admin", "web"):
+        await server.call("update", path + name, {"policy": 'path "x" { policy = "read" }'})
+    await server.policy(
+        "p",
+        f"""path "{path}" {{
+          capabilities = ["list"]
+          list_scan_response_keys_filter_path = "{{{{.path}}}}{{{{.key}}}}"
+        }}
+        path "{path}*" {{ capabilities = ["read"] }}
+        path "{path}Admin" {{ capabilities = ["list"] }}""",
+    )
+    keys = (await server.call("list", path, token=await server.token(["p"]))).data["keys"]
+    assert ("admin" in keys, "web" in keys) == (False, True)
+
+
+async def test_a_listed_directory_needs_only_the_list_capability(server, request_for):
+    await server.policy("p", 'path "sys/mounts/*" { capabilities = ["list"] }')
+    response = Response(data={"keys": ["a/", "b"]})
+    await authorization.filter_keys(await request_for("list", "sys/mounts/"), "{{.path}}{{.key}}", response)
+    assert response.data["keys"] == ["a/"]

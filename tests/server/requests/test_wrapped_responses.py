@@ -161,3 +161,18 @@ async def test_a_response_of_a_locked_namespace_cannot_be_unwrapped_from_outside
 def test_the_error_for_a_token_that_is_not_accepted(path, data, invalid, error, message):
     with pytest.raises(error, match=message):
         raise wrapping.refusal(Incoming("", "update", path, "own", data, outcome=Outcome(invalid_token=invalid)))
+
+
+async def test_only_a_public_response_has_a_size_limit(server):
+    tenant = server.tenant
+
+    async def wrap_public(size):
+        response = Response(data={"a": "x" * size})
+        return await tenant.store.run(lambda txn: wrapping.wrap(tenant, txn, response, "kv/a", 1, "", public=True))
+
+    _, empty = await wrapping.look_up(tenant, tenant.store, (await wrap_public(0)).wrap_info.token)
+    largest = (16 << 10) - len(empty.response)
+    await wrap_public(largest)
+    with pytest.raises(InvalidRequest, match="too large to wrap without a login"):
+        await wrap_public(largest + 1)
+    assert (await wrap(tenant, Response(data={"a": "x" * (largest + 1)}))).token

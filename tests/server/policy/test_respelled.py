@@ -1,0 +1,95 @@
+"""Which rule applies to a canonical path if rules spell its names differently."""
+
+from types import SimpleNamespace
+
+import pytest
+from caveau.server.mounts.path_names import PathName
+from caveau.server.policy import ACL, parse_policy
+
+ROUTE = SimpleNamespace(sudo=False, any_token=False)
+
+
+def normalize(name):
+    return name.strip(" /").lower()
+
+
+def compile_rules(rules, value=""):
+    text = "\n".join(f'path "{path}" {{ capabilities = ["{word}"] }}' for path, word in rules.items())
+    entity = SimpleNamespace(name=value, aliases={})
+    return ACL([parse_policy("p", text.replace("NAME", "{{identity.entity.name}}"))], entity, now=0)
+
+
+def allowed(acl, op, path, following=0):
+    return acl.decide_without_body(op, path, ROUTE, [PathName(1, following, normalize)]).allowed
+
+
+@pytest.mark.parametrize("rule", ["a/u/Ann", "a/u/ ann ", "a/u/Ann/", "a/u/An*", "+/u/Ann ", "+/u/An*", "a/*", "+/+/+"])
+@pytest.mark.parametrize("op", ["read", "delete"])
+def test_a_rule_applies_to_the_canonical_spelling(rule, op):
+    assert allowed(compile_rules({rule: op}), op, "a/u/ann")
+    assert not allowed(compile_rules({rule: "deny", "+/*": op}), op, "a/u/ann")
+
+
+@pytest.mark.parametrize(
+    "rule", ["A/u/ann", "a/u/an", "a/u/ann *", "a/u/ann/*", "+/u/ann *", "+/u/an", "a/u/*/", "+/u/+ ", "+/u/*/"]
+)
+def test_normalization_does_not_widen_a_rule(rule):
+    assert not allowed(compile_rules({rule: "read"}), "read", "a/u/ann")
+
+
+@pytest.mark.parametrize(
+    ("first", "second"), [("u/Ann", "u/ann"), ("u/A*", "u/a*"), ("+/Ann", "+/ann"), ("+/A*", "+/a*")]
+)
+def test_rules_for_several_spellings_are_merged(first, second):
+    acl = compile_rules({first: "read", second: "update"})
+    assert allowed(acl, "read", "u/ann")
+    assert acl.decide_without_body("update", "u/ann", ROUTE, [PathName(1, 0, normalize)]).path == first
+    assert not allowed(compile_rules({first: "deny", second: "read"}), "read", "u/ann")
+
+
+@pytest.mark.parametrize("start", ["u", "+"])
+def test_a_rule_with_a_trailing_slash_allows_no_write_and_hides_no_other_rule(start):
+    assert not allowed(compile_rules({f"{start}/Ann/": "update"}), "update", "u/ann")
+    assert not allowed(compile_rules({f"{start}/Ann/": "deny", "+/*": "update"}), "update", "u/ann")
+    assert allowed(compile_rules({f"{start}/Ann/": "list", "+/*": "read"}), "read", "u/ann")
+
+
+@pytest.mark.parametrize("op", ["list", "scan"])
+@pytest.mark.parametrize("path", ["u/ann", "u/ann/"])
+def test_the_rule_for_a_directory_precedes_the_rule_for_its_name(op, path):
+    assert allowed(compile_rules({"u/Ann/": op, "u/ann": "deny"}), op, path)
+    assert allowed(compile_rules({"u/Ann": op}), op, path)
+    assert allowed(compile_rules({"u/Ann/keys/": op}), op, path.replace("ann", "ann/keys"), following=1)
+
+
+def test_decisions_for_other_operations_and_directories_are_not_mixed_up():
+    acl = compile_rules({"u/Ann/": "read", "u/Bob/": "list", "v/Cy": "read"})
+    for number in range(40):
+        assert not allowed(acl, "read", f"{number}/ann")
+        assert [allowed(acl, *request) for request in [("read", "u/ann"), ("list", "u/bob/"), ("read", "v/cy")]] == [
+            True
+        ] * 3
+    assert len(acl._respelled._cache) <= 32
+
+
+def test_a_path_can_have_several_names():
+    names = [PathName(1, 2, normalize), PathName(1, 0, normalize)]
+    assert compile_rules({"u/Ann/k/One": "read"}).decide_without_body("read", "u/ann/k/one", ROUTE, names).allowed
+
+
+@pytest.mark.parametrize(
+    ("rule", "value", "expected"),
+    [
+        ("u/NAME", "Ann", True),
+        ("u/NAME", "ann ", False),
+        ("u/NAME", "ann/", False),
+        ("u/NAME/", "Ann", True),
+        ("u/NAME/", "ann/", False),
+        ("u/NAME*", " a", False),
+        ("+/NAME*", " a", False),
+        ("u/NAME/*", "", False),
+    ],
+)
+def test_only_the_letter_case_of_a_template_value_is_normalized_for_a_grant(rule, value, expected):
+    assert allowed(compile_rules({rule: "read"}, value), "read", "u/ann") is expected
+    assert not allowed(compile_rules({rule: "deny", "+/*": "read"}, value), "read", "u/ann")
