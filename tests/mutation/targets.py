@@ -29,7 +29,7 @@ TARGETS = {
     ),
     "rekey": Target(
         _files("server/seal", "init rekey generate_root"),
-        _files("server/seal", "test_init test_rekey test_generate_root test_pgp"),
+        _files("server/seal", "test_init test_rekey test_generate_root test_attempts test_pgp"),
     ),
     "raft": Target(
         _files("storage/raft", "election rules replication"),

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import base64
+from dataclasses import replace
 from typing import Any
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.seal.init import init_status, initialize
+from caveau.server.seal.init import ExistingKey, init_status, initialize
+from caveau.server.seal.shares import ShareConfig
 
 from .conftest import Node
 
@@ -129,3 +131,19 @@ async def test_self_opening_seal_refuses_secret_shares(auto_node: Node) -> None:
         await initialize(auto_node.core, secret_shares=3, secret_threshold=2)
     with pytest.raises(InvalidRequest, match="invalid recovery configuration: threshold cannot be larger"):
         await initialize(auto_node.core, recovery_shares=1, recovery_threshold=2)
+
+
+async def test_a_self_opening_seal_rejects_pgp_keys_for_unseal_shares(auto_node: Node) -> None:
+    with pytest.raises(InvalidRequest, match="parameters pgp_keys not applicable"):
+        await initialize(auto_node.core, pgp_keys=["key"])
+
+
+async def test_existing_shares_stay_valid_and_no_new_secret_is_returned(node: Node) -> None:
+    async def prepare() -> None:
+        node.told.append("prepare")
+
+    node.core.hooks = replace(node.core.hooks, on_initialize=prepare)
+    response = await initialize(node.core, existing=ExistingKey(b"k" * 32, ShareConfig(1, 1)), with_token=False)
+    assert response == {"keys": [], "keys_base64": [], "root_token": ""}
+    assert (node.told, node.tokens) == (["prepare", "unseal", "seal"], [])
+    assert not (await node.core.unseal((b"k" * 32).hex()))["sealed"]
