@@ -208,7 +208,27 @@ async def test_a_list_filter_applies_the_rules_for_other_spellings_of_a_name(ser
 
 
 async def test_a_listed_directory_needs_only_the_list_capability(server, request_for):
-    await server.policy("p", 'path "sys/mounts/*" { capabilities = ["list"] }')
+    await server.policy("p", 'path "sys/policies/acl/*" { capabilities = ["list"] }')
     response = Response(data={"keys": ["a/", "b"]})
-    await authorization.filter_keys(await request_for("list", "sys/mounts/"), "{{.path}}{{.key}}", response)
+    await authorization.filter_keys(await request_for("list", "sys/policies/acl/"), "{{.path}}{{.key}}", response)
     assert response.data["keys"] == ["a/"]
+
+
+async def test_a_list_filter_reads_whether_the_names_of_a_mount_are_case_sensitive(server, request_for):
+    await server.call("update", "sys/auth/ldap", {"type": "ldap"})
+    await server.policy(
+        "p", 'path "auth/ldap/users/*" { policy = "read" }\npath "auth/ldap/users/Ann" { policy = "deny" }'
+    )
+    response = Response(data={"keys": ["ann", "bob"]})
+    await authorization.filter_keys(await request_for("list", "auth/ldap/users/"), "{{.path}}{{.key}}", response)
+    assert response.data["keys"] == ["bob"]
+
+
+async def test_a_list_filter_can_refer_to_the_namespace_of_the_token(server, request_for):
+    await server.call("update", "sys/namespaces/team")
+    await server.policy("p", 'path "sys/policies/acl/web" { capabilities = ["read"] }')
+    request = await request_for("list", "kv/")
+    request.tenant, _ = await server.tenant.namespaces.select(Incoming("", "read", "x", namespace="team/"))
+    response = Response(data={"keys": ["admin", "web"]})
+    await authorization.filter_keys(request, "sys/policies/acl/{{.key}}", response)
+    assert response.data["keys"] == ["web"]

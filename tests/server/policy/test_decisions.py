@@ -325,3 +325,8 @@ def test_a_list_has_the_rule_for_the_name_of_its_directory():
 
 def test_the_rule_for_the_usual_spelling_can_allow_a_subscription():
     assert acl(rule("a/*", "list") + rule("a/b", "list subscribe", EVENTS)).may_subscribe("a//b", "kv/write")
+
+
+def test_a_subscription_has_the_rule_that_a_read_of_the_name_has():
+    names = [PathName(1, 0, lambda name: name.lower().strip("/"))]
+    assert acl(rule("u/Ann/", "list subscribe read", EVENTS)).may_subscribe("u/ann", "kv/write", names=names)

@@ -99,3 +99,7 @@ def test_the_specificity_of_a_rule_does_not_depend_on_its_letters():
 def test_a_literal_path_is_exact_unless_it_is_a_prefix_and_then_precedes_patterns():
     rules = PathRules({"c/+/*": "pattern", "c/+/d": "pattern"}, {("a", False): "exact", ("c/+/", True): "literal"})
     assert [rules.find(path) for path in ("ab", "c/+/d", "c/x/d")] == [None, "literal", "pattern"]
+
+
+def test_a_plus_at_the_start_of_a_name_is_literal_and_makes_a_rule_longer():
+    assert PathRules({"a/*": "short", "a/+b*": "long"}).find("a/+bc") == "long"

@@ -1,5 +1,7 @@
 """Which rule applies to a canonical path if rules spell its names differently."""
 
+import unicodedata
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -19,8 +21,8 @@ def compile_rules(rules, value=""):
     return ACL([parse_policy("p", text.replace("NAME", "{{identity.entity.name}}"))], entity, now=0)
 
 
-def allowed(acl, op, path, following=0):
-    return acl.decide_without_body(op, path, ROUTE, [PathName(1, following, normalize)]).allowed
+def allowed(acl, op, path, following=0, segments=1, normalize=normalize):
+    return acl.decide_without_body(op, path, ROUTE, [PathName(segments, following, normalize)]).allowed
 
 
 @pytest.mark.parametrize("rule", ["a/u/Ann", "a/u/ ann ", "a/u/Ann/", "a/u/An*", "+/u/Ann ", "+/u/An*", "a/*", "+/+/+"])
@@ -93,3 +95,31 @@ def test_a_path_can_have_several_names():
 def test_only_the_letter_case_of_a_template_value_is_normalized_for_a_grant(rule, value, expected):
     assert allowed(compile_rules({rule: "read"}, value), "read", "u/ann") is expected
     assert not allowed(compile_rules({rule: "deny", "+/*": "read"}, value), "read", "u/ann")
+
+
+def test_names_of_different_lengths_in_one_directory_are_not_mixed_up():
+    acl = compile_rules({"u/A/B/k": "read", "u/C/K": "read"})
+    assert allowed(acl, "read", "u/a/b/k", following=1, segments=2)
+    assert not allowed(acl, "read", "u/c/k", following=1)
+
+
+def test_the_whole_name_in_the_path_is_normalized():
+    assert allowed(compile_rules({"u/ann": "read"}), "read", "u/Ann ")
+
+
+@pytest.mark.parametrize("start", ["u", "+"])
+def test_a_prefix_is_not_normalized_like_the_end_of_a_name(start):
+    """The lower case of a sigma depends on whether it ends a word."""
+    assert allowed(compile_rules({f"{start}/ΟΣ*": "read"}), "read", "u/ΟΣΑ".lower())
+
+
+def test_a_template_for_a_directory_applies_in_another_letter_case():
+    assert allowed(compile_rules({"u/NAME/": "list"}, "Ann"), "list", "u/ann/", normalize=str.lower)
+
+
+@pytest.mark.parametrize(("rule", "name"), [("+/\N{FULLWIDTH PLUS SIGN}a", "+a"), ("+/+-*", "+a")])
+def test_a_rule_stays_as_written_if_normalization_would_add_a_plus_sign_to_a_segment(rule, name):
+    nfkc = partial(unicodedata.normalize, "NFKC")
+    assert not allowed(
+        compile_rules({rule: "read"}), "read", f"u/{name}", normalize=lambda text: nfkc(text).replace("-", "")
+    )
