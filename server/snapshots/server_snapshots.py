@@ -90,16 +90,17 @@ class ServerSnapshots:
         }
         return meta, _sent(copy, meta, lambda sums: seal.barrier.encrypt(SUMS_KEY, sums))
 
-    async def restore(self, content: AsyncIterator[bytes], *, force: bool) -> None:
+    async def restore(self, content: AsyncIterator[bytes], *, force: bool, new: bool) -> None:
         """Replace the whole store with the snapshot in ``content``, after all of it was verified.
 
         Without ``force``, the snapshot must come from this server or its cluster, and from a time after the last change
         of the unseal keys. During the switch, the server answers as if it were sealed. It stays sealed if its keys do
         not fit the restored data. Raises InvalidRequest, RequestTooLarge, Sealed and StoreError, in which case nothing
         is changed.
+
+        ``new`` means that no token has authorized the request, so the server must still be uninitialized at the switch.
         """
         seal = self._seal
-        new = seal.sealed  # only an uninitialized server accepts snapshots while it is sealed
         async with self.scratch.folder() as folder:
             archive = await receive(content, folder / "snapshot")
             if force:
@@ -186,10 +187,13 @@ class ServerSnapshots:
                 "use the snapshot-force API to bypass this check"
             )
 
-    async def check_open(self) -> None:
-        """Raises Sealed unless the caller may restore. An unsealed server requires a token. On an uninitialized server,
-        anyone may restore, just as anyone may initialize it."""
-        if self._server.sealed and await self._seal.barrier.initialized():
+    async def check_uninitialized(self) -> None:
+        """Raise Sealed unless anyone may restore a snapshot, just as anyone may initialize the server.
+
+        This is for a request that arrived while the server was sealed. Its token was not checked, so it must fail even
+        if the server has been unsealed since.
+        """
+        if await self._seal.barrier.initialized():
             raise Sealed
 
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
+from ...framework.errors import Unavailable
 from ...framework.wire import BOOL, INT, SECONDS
 from ..requests.request import CoreRequest
 from ..seal.generate_root import decode_token, token_shape
@@ -104,7 +105,13 @@ class SealRoutes(SystemRoutes):
     @measured("core.seal")
     async def seal(self, req: CoreRequest, p: NoParams) -> None:
         """Seal the server: it discards its keys until it is unsealed again."""
-        await self.core.seal.seal()
+        if req.token is not None:
+            await self.core.seal.seal()
+            return
+        # The request arrived while no token could be checked, so it must not undo an unseal that is in progress.
+        async with self.core.seal.lock:
+            if not self.core.seal.sealed:
+                raise Unavailable("the server was being unsealed and could not check the token; try again")
 
     @update("step-down", sudo=True, writes=False)
     @measured("core.step_down")

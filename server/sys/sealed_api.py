@@ -51,7 +51,13 @@ class SealedApi:
         return operation is None or not self._core.config.needs_token(operation)
 
     async def handle(self, incoming: Incoming) -> Response:
-        """Answer a request for a path of ``sys/``. Raises CaveauError."""
+        """Answer a request for a path of ``sys/``. Raises CaveauError.
+
+        No token is checked, and the server may be unsealed by the time the handler runs. So the handler of a route that
+        needs a token must test ``req.token``, and not whether the server is sealed.
+        """
+        if incoming.path in self._by_shares:  # these need an unsealed server, which may require a token for them
+            raise Sealed
         op = "update" if incoming.op == "create" else incoming.op
         path = incoming.path.removeprefix("sys/")
         request = CoreRequest(op, path, _NoStorage(), incoming.data, incoming.id, "sys/", incoming=incoming)

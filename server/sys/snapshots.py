@@ -38,10 +38,11 @@ class SnapshotRoutes(SystemRoutes):
 
         An uninitialized server accepts a snapshot from anyone, just as anyone can initialize it.
         """
-        await self.core.snapshots.check_open()
+        if req.token is None:
+            await self.core.snapshots.check_uninitialized()
         await self._restore(req, force=True)
 
     async def _restore(self, req: CoreRequest, *, force: bool) -> None:
         if req.incoming.content is None:
             raise InvalidRequest("the request body must be a snapshot")
-        await self.core.snapshots.restore(req.incoming.content, force=force)
+        await self.core.snapshots.restore(req.incoming.content, force=force, new=req.token is None)

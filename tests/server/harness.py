@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import caveau.engines.transit.sodium  # noqa: F401  # as below
@@ -78,6 +78,20 @@ class Server:
 
     async def unseal(self) -> None:
         await self.core.seal.unseal(self.keys[0])
+
+    async def unseal_during(self, request: Callable[[], Awaitable[Any]]) -> list[Any]:
+        """Unseal while a new request starts in every iteration of the event loop. Returns their results and errors."""
+        requests = []
+        unsealing = asyncio.create_task(self.unseal())
+
+        def start() -> None:
+            if not unsealing.done():
+                requests.append(asyncio.ensure_future(request()))
+                unsealing.get_loop().call_soon(start)
+
+        start()
+        await unsealing
+        return await asyncio.gather(*requests, return_exceptions=True)
 
     async def seal(self) -> None:
         await self.core.seal.seal()

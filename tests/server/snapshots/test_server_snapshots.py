@@ -219,6 +219,18 @@ async def test_a_new_server_accepts_a_snapshot_without_a_token(server: Server, t
             await restore(other, content, force=True, token="")
 
 
+async def test_a_request_that_arrives_during_the_unseal_cannot_restore_without_a_token(
+    server: Server, tmp_path: Path
+) -> None:
+    async with on_disk("sqlite", tmp_path / "other") as other:
+        content = await save(other)
+    await put(server, "app", "ours")
+    await server.seal()
+    outcomes = await server.unseal_during(lambda: restore(server, content, force=True, token=""))
+    assert {type(outcome) for outcome in outcomes} <= {Sealed, PermissionDenied}
+    assert await value(server, "app") == "ours"
+
+
 @pytest.mark.parametrize("sealed", [False, True])
 async def test_a_restore_does_not_replace_a_server_that_was_initialized_in_the_meantime(
     server: Server, tmp_path: Path, sealed: bool

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied
+from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied, Unavailable
 from caveau.server.sys.sealed_api import RoutesWhileSealed
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
@@ -45,6 +45,15 @@ async def test_only_what_is_configured_needs_no_token(setting, opened):
                 assert str(refused) == "permission denied"
                 assert f'contain "{operation}"' in refused.hint
     await server.core.stop()
+
+
+@pytest.mark.parametrize("path", ["sys/seal", "sys/generate-root/attempt"])
+async def test_a_request_that_arrives_during_the_unseal_needs_a_token(closed, path):
+    await closed.seal()
+    await closed.call("update", "sys/seal", token="")  # there is nothing to do
+    outcomes = await closed.unseal_during(lambda: closed.call("update", path, token=""))
+    assert all(isinstance(outcome, Unavailable | PermissionDenied) for outcome in outcomes)
+    assert not (await closed.call("read", "sys/generate-root/attempt")).data["started"]
 
 
 async def test_the_policies_of_a_token_decide(closed):
