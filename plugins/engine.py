@@ -49,6 +49,11 @@ def engine(program: Program, programs: Programs) -> Callable[[Context], Engine]:
     return lambda context: PluginEngine(context, program, programs)
 
 
+def _plugin_path(op: str, path: str) -> str:
+    """Return the path that the plugin receives. It also decides whether the request needs a token or ``sudo``."""
+    return f"{path.rstrip('/')}/".lstrip("/") if op == "list" else path
+
+
 class AnyPath(Params):
     """The plugin reads its parameters itself."""
 
@@ -115,7 +120,7 @@ class PluginEngine(HostedEngine):
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         route, captures = super().match(op, path)
         if self._paths is not None:
-            return self._paths.apply(route, path), captures
+            return self._paths.apply(route, _plugin_path(op, path)), captures
         if self.context.active:  # which paths need a token is not known yet
             self._start_soon()
             raise Unavailable(self._problem or f"the plugin {self._guest.program.name} is starting; try again")
@@ -212,7 +217,7 @@ class PluginEngine(HostedEngine):
     async def _handle(
         self, req: Request, op: str, more: Mapping[int, Value], lease: Lease | None = None, number: str = ""
     ) -> Response | None:
-        path = f"{req.path.rstrip('/')}/".lstrip("/") if op == "list" else req.path
+        path = _plugin_path(op, req.path)
         if lease is not None:
             req = replace(req, data=lease.internal.get("data") or {})
         request = await messages.encoded_request(req, op, path, self._mount, more)

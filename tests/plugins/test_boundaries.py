@@ -6,7 +6,7 @@ import contextlib
 
 import pytest
 import pytest_asyncio
-from caveau.framework.errors import CaveauError, StoreError
+from caveau.framework.errors import CaveauError, PermissionDenied, StoreError
 from caveau.plugins.engine import engine
 from caveau.plugins.guest import Programs
 from caveau.server.mounts.mounts import MountEntry
@@ -47,6 +47,18 @@ async def test_a_plugin_never_receives_the_token(server):
     request = (await server.call("read", "rooms/request", headers=headers)).data
     assert request["headers"] == {"X-Other": ["1"]}
     assert server.root not in str(request)
+
+
+@pytest.mark.parametrize("path", ["rooms/safe/", "rooms//safe/", "rooms/safe//"])
+async def test_additional_slashes_do_not_avoid_the_need_for_sudo(server, path):
+    await server.policy("lister", 'path "rooms/*" { capabilities = ["list"] }')
+    token = await server.token(["lister"])
+    try:
+        assert (await server.call("list", path)).data["keys"] == ["master"]
+        with pytest.raises(PermissionDenied):
+            await server.call("list", path, token=token)
+    finally:
+        await server.call("update", "auth/token/revoke", {"token": token})
 
 
 async def test_a_secrets_plugin_cannot_have_a_token_created(server):

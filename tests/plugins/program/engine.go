@@ -28,7 +28,7 @@ func newEngine(ctx context.Context, config *logical.BackendConfig) (logical.Back
 		BackendType: logical.TypeLogical,
 		PathsSpecial: &logical.Paths{
 			Unauthenticated: []string{"open/*", "plan"},
-			Root:            []string{"master"},
+			Root:            []string{"master", "safe/"},
 			SealWrapStorage: []string{"room/"},
 		},
 		Paths:          e.paths(),
@@ -83,6 +83,13 @@ func (e *engine) paths() []*framework.Path {
 			},
 			HelpSynopsis:    "Manage the rooms.",
 			HelpDescription: "A room has a floor, and tags that say what is in it.",
+		},
+		{
+			Pattern: "safe/$",
+			Operations: map[logical.Operation]framework.OperationHandler{
+				logical.ListOperation: &framework.PathOperation{Callback: answer("keys", []string{"master"})},
+			},
+			HelpSynopsis: "List what is in the safe, for which sudo is needed.",
 		},
 		keys,
 		fail,
