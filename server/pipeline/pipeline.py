@@ -50,7 +50,7 @@ from ..requests.control_group import NeedsApproval
 from ..requests.limiting import admit, admit_lease
 from ..requests.request import AfterCommit, CoreRequest, Incoming
 from ..requests.uncancelled import run_to_end
-from ..requests.wrapping import ABOUT_ONE, check, has_content, refusal, wrap
+from ..requests.wrapping import ABOUT_ONE, WRAPPING_POLICY, check, has_content, refusal, wrap
 from ..tokens.tokens import TokenEntry
 from .authorization import (
     DENIED,
@@ -110,7 +110,8 @@ class Pipeline:
 
     async def check_sender(self, incoming: Incoming) -> str:
         """Raise CaveauError if a request fails whatever its body contains, which has not been read yet. Returns who
-        sends it: the entity of its token, or the token if it has none. Empty if the path needs no token."""
+        sends it: the entity of its token, or the token if it has none. Empty if the path needs no token, and for a
+        wrapping token, because anyone can get any number of these from a public route."""
         _validate(incoming)
         tenant, incoming = await self._namespaces.select(incoming)
         incoming, resolved = await _canonical(tenant, incoming)
@@ -126,6 +127,8 @@ class Pipeline:
         if self._namespaces.active or not token.num_uses:  # only the active node can count the use of a refusal
             call.token = token
             await _check_path(call)
+        if token.policies == (WRAPPING_POLICY,):
+            return ""
         return token.entity_id or tenant.tokens.hash(incoming.token)
 
     async def limit(self, incoming: Incoming) -> None:

@@ -124,6 +124,14 @@ async def test_refused_bodies_are_in_the_audit_log(server, tmp_path):
             assert "permission denied" in entries[-1]["error"]
 
 
+@pytest.mark.parametrize("path", ["sys/wrapping/unwrap", "sys/copy"])
+async def test_a_wrapping_token_does_not_raise_the_limit_of_callers_without_a_token(server, path):
+    token = (await server.call("read", "sys/internal/ui/mounts", token="", wrap_ttl=60)).wrap_info.token
+    async with serving(server) as http:
+        answer = await http.send(head(path, token, f"content-length: {len(LARGE)}", "expect: 100-continue"))
+        assert answer.status == 413
+
+
 async def test_a_login_has_a_smaller_limit(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     path = "auth/userpass/login/a"
