@@ -18,6 +18,7 @@ from ..mounts import catalog
 from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, clean_path
 from ..mounts.plugin_versions import normalized
 from ..namespaces.mount_table import has_leases
+from ..requests.equivalent_paths import authorize_as
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
@@ -213,8 +214,10 @@ class MountRoutes(SystemRoutes):
         # Terraform changes the description of auth/gcp at auth/gcp/config. Vault accepts any path inside a mount, but
         # then those who may only tune the mounts below team/ could also tune team/ itself.
         method = point.removesuffix("config/")
-        if table == "mounts" and method.startswith("auth/") and req.tenant.router.get(point) is None:
-            point = method if req.tenant.router.get(method) else point
+        router = req.tenant.router
+        if table == "mounts" and method.startswith("auth/") and router.get(point) is None and router.get(method):
+            point = method
+            authorize_as(req, f"sys/mounts/{point}tune")
         mount = _tunable(req, p, point)
         version = await _version_for_tuned(req.root, mount, p.plugin_version) if "plugin_version" in p.given else ""
         old = await req.tenant.mounts.stored_entry(req.root, mount)

@@ -14,6 +14,7 @@ from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount
 from ..mounts.plugin_versions import normalized, order
 from ..namespaces import kept_mounts
+from ..requests.equivalent_paths import authorize_as
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, unsupported_path
 from .plugin_registration import RegisterParams, checked, recognized
@@ -165,6 +166,7 @@ class PluginRoutes(SystemRoutes):
         found, version, warnings = await req.once(
             lambda: recognized(req.tenant.namespaces.plugins, p.name, kind, named, registration)
         )
+        authorize_as(req, f"sys/plugins/catalog/{found}/{p.name}")  # the type can be a number, or be detected
         await catalog.register(req.root, found, p.name, version, registration)
 
         async def enable() -> None:

@@ -1,0 +1,27 @@
+"""Applies policies to requests whose handler finds out that the path is another name for a different one."""
+
+from __future__ import annotations
+
+from ...framework.errors import PermissionDenied
+from ..mounts.canonical import resolve_by_route
+from ..policy.paths import specificity
+from .control_group import NeedsApproval
+from .request import CoreRequest
+
+
+def authorize_as(req: CoreRequest, path: str) -> None:
+    """Apply the caller's rule for ``path``, on which the request really acts, if it is more specific than the rule that
+    has allowed the request. Raises PermissionDenied and NeedsApproval."""
+    assert req.decision is not None
+    incoming, resolved = req.incoming, resolve_by_route(req.tenant.router, req.op, path)
+    route, acl_path = resolved.route, req.tenant.below(req.caller, resolved.path)
+    decision = req.permissions.decide(
+        req.op, acl_path, route, names=resolved.names, data=incoming.data, wrap_ttl=incoming.wrap_ttl
+    )
+    if specificity(decision.path) <= specificity(req.decision.path):
+        return
+    if not decision.allowed:
+        raise PermissionDenied(f"permission denied: this request is the same as one for {path}")
+    sudo = route is not None and route.sudo
+    if decision.control is not None and (factors := decision.control.lacks(incoming.approved, sudo=sudo)):
+        raise NeedsApproval(req.caller, factors, decision.control.ttl)
