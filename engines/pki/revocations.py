@@ -11,6 +11,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import update
+from ...framework.secret_keeper import nothing
 from . import pem
 from .authorities import Issuer, issued, serial_text, spki
 from .fields import PathIssuer
@@ -33,7 +34,12 @@ class RevocationRoutes(Status):
     @update("revoke")
     async def revoke_one(self, req: Request, p: Revocation) -> Response:
         """Revoke a certificate."""
-        return await self._revoke(req, await self._meant(req, p))
+        certificate = await self._meant(req, p)
+        for issuer in (await self.authorities(req.storage)).issuers.values():
+            if issuer.certificate == certificate and not issuer.revoked:
+                # This disables the issuer permanently, so permission to revoke leaf certificates is not sufficient.
+                await req.further().ask("update", f"issuer/{issuer.id}/revoke", handler=nothing)
+        return await self._revoke(req, certificate)
 
     @update("revoke-with-key")
     async def revoke_with_key(self, req: Request, p: WithKey) -> Response:

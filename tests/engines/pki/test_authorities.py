@@ -9,7 +9,7 @@ from ipaddress import ip_network
 import pytest
 from caveau.engines.pki import Pki
 from caveau.framework.engine import Context
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -552,19 +552,46 @@ async def test_urls_are_filled_in(ca):
         extension(certificate(await ca.issue()), x509.AuthorityInformationAccess)
 
 
-async def test_an_issuer_whose_certificate_is_revoked_issues_nothing(ca):
-    """Whichever way it was revoked, and also if it is imported only afterwards."""
+async def intermediates(server):
+    """Mount pki with a root and a role, and sign two intermediates. Only the first is imported."""
+    await server.call("update", "sys/mounts/pki", {"type": "pki"})
+
+    async def post(path, token=None, **body):
+        return await server.call("update", f"pki/{path}", body, *([token] if token else []))
+
+    await post("root/generate/internal", common_name="Root", key_type="ec", ttl="700h")
+    await post("roles/any", allow_any_name=True, key_type="ec", ttl="1h")
     signed = []
     for name in ("First", "Second"):
-        csr = (await ca.post("intermediate/generate/internal", common_name=name, key_type="ec"))["csr"]
-        signed.append(await ca.post("root/sign-intermediate", csr=csr, common_name=name, ttl="1000h"))
-    first = (await ca.post("intermediate/set-signed", certificate=signed[0]["certificate"]))["imported_issuers"][0]
+        csr = (await post("intermediate/generate/internal", common_name=name, key_type="ec")).data["csr"]
+        signed.append((await post("root/sign-intermediate", csr=csr, common_name=name, ttl="100h")).data)
+    first = (await post("intermediate/set-signed", certificate=signed[0]["certificate"])).data["imported_issuers"][0]
+    return post, signed, first
+
+
+async def test_an_issuer_whose_certificate_is_revoked_issues_nothing(server):
+    """Whichever way it was revoked, and also if it is imported only afterwards."""
+    post, signed, first = await intermediates(server)
     for each in signed:
-        answer = await ca("update", "revoke", serial_number=each["serial_number"])
+        answer = await post("revoke", serial_number=each["serial_number"])
         assert bool(answer.warnings) == (each is signed[0])
-    second = (await ca.post("intermediate/set-signed", certificate=signed[1]["certificate"]))["imported_issuers"][0]
+    second = (await post("intermediate/set-signed", certificate=signed[1]["certificate"])).data["imported_issuers"][0]
     for issuer in (first, second):
-        assert (await ca.get(f"issuer/{issuer}"))["revoked"]
+        assert (await server.call("read", f"pki/issuer/{issuer}")).data["revoked"]
         with pytest.raises(InvalidRequest, match="does not have the required usage issuing-certificates"):
-            await ca.post(f"issuer/{issuer}/issue/any", common_name="a.example.com")
-    assert await ca.issue()
+            await post(f"issuer/{issuer}/issue/any", common_name="a.example.com")
+    assert await post("issue/any", common_name="a.example.com")
+
+
+@pytest.mark.parametrize("field", ["certificate", "serial_number"])
+async def test_permission_to_revoke_certificates_cannot_disable_an_issuer(server, field):
+    post, signed, issuer = await intermediates(server)
+    await server.policy("leaves", 'path "pki/revoke" { capabilities = ["update"] }')
+    await server.policy("issuers", 'path "pki/issuer/+/revoke" { capabilities = ["update"] }')
+    token = await server.token(["leaves"])
+    with pytest.raises(PermissionDenied, match=f"pki/issuer/{issuer}/revoke"):
+        await post("revoke", token, **{field: signed[0][field]})
+    leaf = (await post(f"issuer/{issuer}/issue/any", common_name="a.example.com")).data
+    assert (await post("revoke", token, **{field: leaf[field]})).data["state"] == "revoked"
+    await post("revoke", await server.token(["leaves", "issuers"]), **{field: signed[0][field]})
+    assert (await server.call("read", f"pki/issuer/{issuer}")).data["revoked"]
