@@ -138,8 +138,11 @@ class SigningRoutes(Store):
         filled = []
         for each in names(text):
             value = await self._fill(each, client, wildcards=role.allow_wildcards_in_identity_templates)
-            if value and "," in value and not role.allow_commas_in_identity_templates:
-                raise PermissionDenied('template substitution contains forbidden value: ","')
+            if value and not role.allow_commas_in_identity_templates:
+                if "," in value:
+                    raise PermissionDenied('template substitution contains forbidden value: ","')
+                if value != value.strip():  # trimming would give the user "ann " the principal of the user "ann"
+                    raise PermissionDenied("template substitution contains forbidden value: surrounding whitespace")
             filled.append(value or "")
         return names(",".join(filled))
 

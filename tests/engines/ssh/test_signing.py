@@ -131,6 +131,10 @@ async def test_identity_templates(ssh):
     ssh.system.values = {"name": "ann,root"}
     with pytest.raises(PermissionDenied, match="forbidden value"):
         await ssh.sign(valid_principals="root")
+    for name in ("root ", "\troot", "root\N{NO-BREAK SPACE}"):
+        ssh.system.values = {"name": name}
+        with pytest.raises(PermissionDenied, match="surrounding whitespace"):
+            await ssh.sign(valid_principals="root")
     ssh.system.values = {}  # a client without an entity
     with pytest.raises(InvalidRequest, match="not configured"):
         await ssh.sign(valid_principals="{{name}}")
