@@ -20,6 +20,7 @@ from .storage import View
 T = TypeVar("T")
 
 _JSON = "application/json"
+_NOT_JSON = "no JSON object"
 _LONGEST_REASON = 1000  # characters; Kubernetes lists the rights that are missing
 _LONGEST_DETAILS = 500
 
@@ -72,7 +73,9 @@ async def ask(
     except NoAnswer as error:
         raise ApiError(f"{service} cannot be reached: {error}") from None
     answer = object_in(text) if text else {}
-    if answer is not None and status < 300:
+    if status < 300:
+        if answer is None:  # quoting it would let anyone who configures the URL read from the server's network
+            raise ApiError(f"{service} answered {status}: {_NOT_JSON}", status, _NOT_JSON)
         return answer
     code = _reason(text, answer)[:_LONGEST_REASON]
     details = _details(answer)
@@ -103,7 +106,7 @@ def _reason(text: bytes, answer: Mapping[str, Any] | None) -> str:
     """Return what an answer says about an error. Some services answer with a line of text, and proxies with a page."""
     if answer is None:
         line = text.decode(errors="replace").strip()
-        return line if line.isprintable() and not line.startswith(("<", "[")) else "no JSON object"
+        return line if line.isprintable() and not line.startswith(("<", "[")) else _NOT_JSON
     error = answer.get("error")
     if isinstance(error, dict):
         return str(error.get("status") or error.get("code"))

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from functools import cached_property
-from http.client import HTTPException, HTTPResponse
+from http.client import BadStatusLine, HTTPException, HTTPResponse, UnknownProtocol
 from io import BytesIO
 from ssl import SSLContext
 from types import SimpleNamespace
@@ -84,7 +84,6 @@ async def send(
         accept_short_wildcards(tls, server_name or place.hostname or "")
         secure = {"ssl": tls, "server_hostname": server_name or None}
     port = place.port or (443 if secure else 80)
-    reader, writer = await asyncio.open_connection(place.hostname, port, **secure)
     lines = {
         "Host": place.netloc,
         "Content-Type": "application/json",
@@ -92,7 +91,11 @@ async def send(
         "Content-Length": str(len(body)),
         "Connection": "close",
     }
-    head = "\r\n".join([f"{method} {place.path} HTTP/1.1", *(f"{name}: {value}" for name, value in lines.items())])
+    fields = [f"{name}: {value.strip()}" for name, value in lines.items()]
+    if any(character in field for field in fields for character in "\r\n\0"):
+        raise ValueError("a header contains a line break or a zero byte")  # it could add headers or entire requests
+    head = "\r\n".join([f"{method} {place.path} HTTP/1.1", *fields])
+    reader, writer = await asyncio.open_connection(place.hostname, port, **secure)
     try:
         writer.write(f"{head}\r\n\r\n".encode() + body)
         try:
@@ -103,5 +106,11 @@ async def send(
         writer.close()
     arrived: Any = SimpleNamespace(makefile=lambda mode: BytesIO(raw))  # all that HTTPResponse needs of a socket
     answer = HTTPResponse(arrived)
-    answer.begin()
+    try:
+        answer.begin()
+    except (BadStatusLine, UnknownProtocol):
+        if not raw:
+            raise
+        # The original message would disclose what a service of another kind has sent.
+        raise HTTPException("the response is not HTTP") from None
     return answer

@@ -9,6 +9,7 @@ import socket
 import socketserver
 import ssl
 import threading
+from http.client import HTTPException
 
 import pytest
 import uvloop
@@ -99,3 +100,19 @@ def test_an_answer_that_is_cut_short_is_none():
         with pytest.raises(NoAnswer, match="cut short"):
             asyncio.run(SmallClient().ask("GET", f"http://{place}/"))
         assert asyncio.run(SmallClient().ask("GET", f"http://{place}/", longest=3)) == (200, b'{"a')
+
+
+def test_a_header_value_cannot_add_headers():
+    received = []
+    with serving(lambda request, body: received.append(request.headers["X-Name"])) as place:
+        for value in ("a\r\nX-Injected: 1", "a\nX-Injected: 1", "a\rb", "a\0b"):
+            with pytest.raises(ValueError, match="line break"):
+                asyncio.run(send("GET", f"http://{place}/", b"", headers={"X-Name": value}))
+        asyncio.run(send("GET", f"http://{place}/", b"", headers={"X-Name": "from a file\n"}))
+    assert received == ["from a file"]
+
+
+@pytest.mark.parametrize("banner", [b"SSH-2.0-private\r\n", b"HTTP/private 200 OK\r\n\r\n"])
+def test_the_response_of_another_kind_of_service_is_not_quoted(banner):
+    with answering(banner) as place, pytest.raises(HTTPException, match=r"^the response is not HTTP$"):
+        asyncio.run(send("GET", f"http://{place}/", b""))

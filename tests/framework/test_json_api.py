@@ -1,0 +1,23 @@
+"""Requests to the JSON APIs of other services."""
+
+from __future__ import annotations
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+from caveau.framework.http_client import HttpClient
+from caveau.framework.json_api import ApiError, ask
+
+
+@pytest.mark.parametrize(("status", "reason"), [(200, "no JSON object"), (403, "some text")])
+async def test_only_error_responses_are_quoted(status, reason):
+    """Otherwise, the owner of a namespace could read from services that only the server can reach."""
+
+    async def respond(request):
+        return web.Response(status=status, text="some text")
+
+    client = HttpClient(proxies=False)
+    async with RawTestServer(respond) as service:
+        with pytest.raises(ApiError, match=f"^Service answered {status}: {reason}$"):
+            await ask(client, "Service", "GET", str(service.make_url("/")))
+    await client.close()
