@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import tempfile
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any
@@ -27,6 +28,8 @@ with extra("mongodb", "the database plugin for MongoDB"):
 _EXAMPLE = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
 _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-X509"}
 """Others use accounts of a cloud, and look for them in the network."""
+_SOCKET = re.compile(r"\.sock\]?(:\d+)?$", re.IGNORECASE)
+"""Matches the hosts that the driver treats as Unix sockets, after it has removed the port and lowercased them."""
 _WRONG_PASSWORD = 18  # code of an error
 _REFUSALS = {2, 9, 11, 13, 14, 31, 59, 51003}
 """Codes of errors about values, types, syntax, commands, rights, roles, and users that are missing or exist already."""
@@ -233,7 +236,7 @@ def _options(url: str, files: ServerFiles) -> Mapping[str, str]:
         raise InvalidRequest(f"connection_url: {error}") from None
     options = {name.lower(): str(value) for name, value in found.items()}
     hosts = address.partition("://")[2].partition("/")[0].split(",")
-    sockets = [unquote_plus(host) for host in hosts if host.endswith(".sock")]
+    sockets = [host for host in map(unquote_plus, hosts) if _SOCKET.search(host)]
     files.check_url(sockets, {name: path for name, path in options.items() if name.endswith("file")})  # as tlscafile
     return options
 

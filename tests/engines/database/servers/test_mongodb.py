@@ -244,6 +244,8 @@ async def test_statements_that_are_refused(server, users, statement):
         ({"connection_url": "mongodb://a:b@db.example/?x=1;tlsCertificateKeyFile=/x"}, "namespace_files_directory"),
         ({"connection_url": "mongodb://a:b@db.example/?x=1#&tlsCRLFile=/x"}, "namespace_files_directory"),
         ({"connection_url": "mongodb://a:b@db.example,%2Ftmp%2Fdb.sock/"}, "namespace_files_directory"),
+        ({"connection_url": "mongodb://a:b@db.SOCK:1/?directConnection=true"}, "namespace_files_directory"),
+        ({"connection_url": "mongodb://a:b@%2Ftmp%2Fdb%2Esock/?directConnection=true"}, "namespace_files_directory"),
         ({"write_concern": "x"}, "one JSON object"),
     ],
 )
