@@ -11,6 +11,7 @@ from .errors import NotSet
 
 FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """It has the token of the pod's service account and the CA certificate of the API server."""
+_LOGIN_PATHS = ("", "/", "/.well-known/openid-configuration", "/openid/v1/jwks")
 
 
 async def pod_file(name: str) -> str:
@@ -36,11 +37,13 @@ def may_send_pod_token(url: str, *, allowed: bool) -> bool:
 
     With this token, auth/kubernetes only lets others prove who they are. Every mount of it may use the token, but
     outside the root namespace only for the address that the pod itself knows: other machines there may have such
-    certificates, too. ``allowed``: ``Context.server_credentials``.
+    certificates, too. The URL must not select another resource of the API server either. ``allowed``:
+    ``Context.server_credentials``.
     """
     host, port = (os.environ.get(f"KUBERNETES_SERVICE_{name}", "") for name in ("HOST", "PORT"))
     own = {f"[{host}]" if ":" in host else host} if host else set()
     own |= {f"{each}:{port}" for each in own}
     own |= {f"kubernetes{domain}" for domain in ("", ".default", ".default.svc", ".default.svc.cluster.local")}
-    host = urlsplit(url).netloc.lower().removesuffix(":443")
-    return url.startswith("https://") and (allowed or host in own)
+    parts = urlsplit(url)
+    is_own = parts.netloc.lower().removesuffix(":443") in own and parts.path in _LOGIN_PATHS
+    return url.startswith("https://") and (allowed or is_own)

@@ -13,6 +13,10 @@ from caveau.framework.pod import may_send_pod_token
     ("https://10.96.0.2:6443", False),
     ("https://10.96.0.1:10250", False),  # a kubelet, whose certificate may be of the same CA
     ("https://api.example.com", False),
+    ("https://kubernetes.default.svc/.well-known/openid-configuration", True),
+    ("https://10.96.0.1:6443/openid/v1/jwks", True),
+    ("https://kubernetes.default.svc/api/v1/namespaces/caveau/secrets/a?", False),
+    ("https://kubernetes.default.svc/openid/v1/jwks/../../../api", False),
 ])  # fmt: skip
 def test_namespaces_use_the_token_of_the_pod_only_for_its_api_server(url, outside_root, monkeypatch):
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
