@@ -13,6 +13,7 @@ import pytest
 from caveau.server.http import body_budget
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, serving
+from caveau.tests.steps import no_garbage_collection
 
 MB = 1_000_000
 PROXY = (ip_network("127.0.0.1/32"),)
@@ -271,7 +272,7 @@ async def test_who_waits_for_memory_is_not_late(small_budget):
 
 
 @pytest.fixture
-def steps(monkeypatch) -> list[float]:
+def steps(monkeypatch):
     """The processor time of each step of the event loop, in seconds."""
     took: list[float] = []
     run = asyncio.Handle._run
@@ -282,7 +283,8 @@ def steps(monkeypatch) -> list[float]:
         took.append(time.thread_time() - began)
 
     monkeypatch.setattr(asyncio.Handle, "_run", timed)
-    return took
+    with no_garbage_collection():
+        yield took
 
 
 ESCAPES = b'"%b"' % (rb"\u0041" * 170_000)

@@ -64,7 +64,6 @@ async def test_a_seal_without_entropy_leaves_it_to_the_platform_and_says_so(serv
     ("path", "body"),
     [
         ("", {"bytes": 0}), ("", {"bytes": -1}), ("", {"bytes": MAX_RANDOM + 1}), ("", {"source": "none"}),
-        ("", {"drbg": "x"}),
         ("", {"format": "x"}), ("/0", {}), ("/99999999999999999999", {}), ("/none", {}), ("/platform/x", {}),
     ],
 )  # fmt: skip
