@@ -71,7 +71,7 @@ class Revocations:
             answer = ocsp.load_der_ocsp_response(raw)
             if answer.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
                 return None
-            _verify(answer, issuer, entry.signers)
+            _verify(answer, issuer, entry.signers, self._clock.time())
             found = next((each for each in answer.responses if _is_about(each, certificate, issuer)), None)
         except (NoAnswer, ValueError, InvalidSignature, UnsupportedAlgorithm, x509.ExtensionNotFound):
             return None
@@ -115,16 +115,19 @@ def _servers(certificate: x509.Certificate, entry: Entry) -> Iterator[str]:
             yield str(each.access_location.value)
 
 
-def _verify(answer: ocsp.OCSPResponse, issuer: x509.Certificate, signers: Sequence[x509.Certificate]) -> None:
+def _verify(
+    answer: ocsp.OCSPResponse, issuer: x509.Certificate, signers: Sequence[x509.Certificate], now: float
+) -> None:
     """Raise InvalidSignature unless the answer is signed by the issuer, by one of ``signers``, or by a certificate that
-    the issuer has authorized for this (RFC 6960 section 4.2.2.2)."""
+    the issuer has authorized for this and that is valid ``now`` (RFC 6960 section 4.2.2.2)."""
     trusted, algorithm = (issuer, *signers), answer.signature_hash_algorithm
     for signer in (*trusted, *answer.certificates):
         with suppress(InvalidSignature, ValueError, TypeError, x509.ExtensionNotFound):
             if signer not in trusted:  # the answer can also contain certificates of others
                 signer.verify_directly_issued_by(issuer)
                 usage = signer.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-                if ExtendedKeyUsageOID.OCSP_SIGNING not in usage:
+                begins, expires = signer.not_valid_before_utc.timestamp(), signer.not_valid_after_utc.timestamp()
+                if ExtendedKeyUsageOID.OCSP_SIGNING not in usage or not begins - _SKEW <= now <= expires:
                     continue
             key = signer.public_key()
             if isinstance(key, ed25519.Ed25519PublicKey):

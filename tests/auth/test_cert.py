@@ -616,24 +616,28 @@ async def test_ocsp_with_an_ed25519_key(server, edwards):
     await login(server, CLIENT)
 
 
-@pytest.fixture(params=[ExtendedKeyUsageOID.OCSP_SIGNING, ExtendedKeyUsageOID.SERVER_AUTH])
+OCSP_SIGNING = ExtendedKeyUsageOID.OCSP_SIGNING
+
+
+@pytest.fixture(params=[(OCSP_SIGNING, 24), (ExtendedKeyUsageOID.SERVER_AUTH, 24), (OCSP_SIGNING, -2)])
 def delegated(request):
-    """A server whose answers are signed with a certificate of the CA for this ``purpose``, and contain a chain."""
-    signer = Identity("ocsp", CA, extensions=[x509.ExtendedKeyUsage([request.param])])
+    """A server whose answers are signed with a certificate of the CA for a purpose and lifetime, with a chain."""
+    purpose, hours = request.param
+    signer = Identity("ocsp", CA, extensions=[x509.ExtendedKeyUsage([purpose])], hours=hours)
     builder = ocsp.OCSPResponseBuilder().add_response(
         WEB.certificate, CA.certificate, hashes.SHA1(), ocsp.OCSPCertStatus.GOOD, NOW - HOUR, NOW + HOUR, None, None
     )
     builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)
     response = builder.certificates([OTHER.certificate, signer.certificate]).sign(signer.key, hashes.SHA256())
     with answering(published(response.public_bytes(DER), "application/ocsp-response")) as place:
-        yield f"http://{place}/", request.param
+        yield f"http://{place}/", purpose == OCSP_SIGNING and hours > 0
 
 
 async def test_a_ca_can_authorize_another_signer_of_ocsp_answers(server, delegated):
-    place, purpose = delegated
+    place, is_authorized = delegated
     entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": place}
     await server.call("update", AT + "certs/web", entry)
-    if purpose == ExtendedKeyUsageOID.OCSP_SIGNING:
+    if is_authorized:
         await login(server)
     else:
         with pytest.raises(InvalidRequest, match="no OCSP server says"):
