@@ -222,8 +222,15 @@ class ACL:
         """The sorted capabilities on ``path``: ``["root"]`` for a root token, and ``["deny"]`` if there are none."""
         if self.is_root:
             return ["root"]
-        grant = self._grant("list" if path[-1:] == "/" else "read", path, names)
-        return ["deny"] if grant is None else sorted(grant.rule.capabilities)
+        is_directory = path[-1:] == "/"
+        grant = self._grant("list" if is_directory else "read", path, names)
+        capabilities = set() if grant is None else set(grant.rule.capabilities)
+        if names and not is_directory:  # a rule with a trailing slash applies to some operations only
+            for op in ("create", "update", "patch", "delete"):
+                capabilities.discard(op)
+                if (grant := self._grant(op, path, names)) is not None and op in grant.rule.capabilities:
+                    capabilities.add(op)
+        return sorted(capabilities - {"deny"}) or ["deny"]
 
     def may_subscribe(self, path: str, event_type: str, *, names: Sequence[PathName] = (), sudo: bool = False) -> bool:
         """Whether the token may receive events of this type about ``path``. With ``sudo``, this requires that too.

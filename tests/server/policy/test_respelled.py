@@ -123,3 +123,19 @@ def test_a_rule_stays_as_written_if_normalization_would_add_a_plus_sign_to_a_seg
     assert not allowed(
         compile_rules({rule: "read"}), "read", f"u/{name}", normalize=lambda text: nfkc(text).replace("-", "")
     )
+
+
+@pytest.mark.parametrize("op", ["create", "update", "patch", "delete"])
+def test_capabilities_combine_the_rules_that_decide_each_operation(op):
+    def capabilities(text, path="u/ann"):
+        return ACL([parse_policy("p", text)], now=0).capabilities(path, [PathName(1, 0, normalize)])
+
+    with_slash = f'path "u/ann/" {{ capabilities = ["read", "list", "{op}"] }}\n'
+    wildcard = f'path "u/*" {{ capabilities = ["{op}"] }}\n'
+    assert capabilities(with_slash) == (["delete", "list", "read"] if op == "delete" else ["list", "read"])
+    assert capabilities(with_slash, "u/ann/") == sorted(["list", "read", op])
+    assert capabilities('path "u/ann/" { capabilities = ["read"] }\n' + wildcard) == sorted(["read", op])
+    assert capabilities('path "u/ann/" { capabilities = ["deny"] }\n' + wildcard) == ["deny"]
+    assert capabilities('path "u/*" { capabilities = ["deny"] }\n' + with_slash.replace('"read", ', "")) == (
+        ["delete"] if op == "delete" else ["deny"]
+    )
