@@ -80,6 +80,14 @@ class Table:
         self.reader = reader
         self._other: sqlite3.Connection | None = None
 
+    @classmethod
+    def open(cls, path: Path) -> Table:
+        """Open the table of an existing file for reading. Raises StoreError."""
+        try:
+            return cls(path, connect(path))
+        except sqlite3.Error as error:
+            raise explain(path, error) from error
+
     def get(self, key: str) -> bytes | int | None:
         """The value at ``key``. For one of more than 1 MB, only its length: reading it on the event loop would take too
         long, so call ``get_in_thread``. Raises StoreError."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sqlite3
 import stat
 import tempfile
 import time
@@ -16,7 +15,7 @@ from ...framework.errors import CaveauError, StoreInUse
 from ...framework.files import sync
 from ...framework.storage import Physical
 from ...storage.sqlite import SqliteStore
-from ...storage.table import Table, connect
+from ...storage.table import Table
 from ..config import ConfigError, ServerConfig
 from ..expiry.lease_index import unescape
 from ..policy.upgrade import ADVICE, ambiguous_policies
@@ -65,10 +64,10 @@ def _report_policies(found: Check, ambiguous: list[tuple[str, str]]) -> None:
 def _check_raft_state(found: Check, state: Path) -> None:
     """Read the applied state of a Raft node without changing it. SQLite allows that while the server is running."""
     try:
-        with closing(connect(state)) as reader:
-            _report_policies(found, asyncio.run(ambiguous_policies(Table(state, reader).list)))
-    except (sqlite3.Error, CaveauError) as error:
-        found.add("Check Stored Policies", WARNING, f"{state} cannot be read: {error}")
+        with closing(Table.open(state)) as table:
+            _report_policies(found, asyncio.run(ambiguous_policies(table.list)))
+    except CaveauError as error:
+        found.add("Check Stored Policies", WARNING, str(error))
 
 
 def _place(found: Check, path: Path, file: Path | None) -> bool:
