@@ -13,6 +13,7 @@ import pytest
 from caveau.server.http import body_budget
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, serving
+from caveau.tests.steps import no_garbage_collection
 
 MB = 1_000_000
 PROXY = (ip_network("127.0.0.1/32"),)
@@ -122,6 +123,14 @@ async def test_refused_bodies_are_in_the_audit_log(server, tmp_path):
             assert entries[-1]["request"]["path"] == "kv-v2/data/a"
             assert entries[-1]["auth"].get("display_name") == name
             assert "permission denied" in entries[-1]["error"]
+
+
+@pytest.mark.parametrize("path", ["sys/wrapping/unwrap", "sys/copy"])
+async def test_a_wrapping_token_does_not_raise_the_limit_of_callers_without_a_token(server, path):
+    token = (await server.call("read", "sys/internal/ui/mounts", token="", wrap_ttl=60)).wrap_info.token
+    async with serving(server) as http:
+        answer = await http.send(head(path, token, f"content-length: {len(LARGE)}", "expect: 100-continue"))
+        assert answer.status == 413
 
 
 async def test_a_login_has_a_smaller_limit(server):
@@ -263,7 +272,7 @@ async def test_who_waits_for_memory_is_not_late(small_budget):
 
 
 @pytest.fixture
-def steps(monkeypatch) -> list[float]:
+def steps(monkeypatch):
     """The processor time of each step of the event loop, in seconds."""
     took: list[float] = []
     run = asyncio.Handle._run
@@ -274,7 +283,8 @@ def steps(monkeypatch) -> list[float]:
         took.append(time.thread_time() - began)
 
     monkeypatch.setattr(asyncio.Handle, "_run", timed)
-    return took
+    with no_garbage_collection():
+        yield took
 
 
 ESCAPES = b'"%b"' % (rb"\u0041" * 170_000)
