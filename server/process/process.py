@@ -74,8 +74,6 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
     sys.setswitchinterval(_SWITCH_SECONDS)
     try:
         start_logging(config)
-        if not dev and (warning := unauthenticated_access_warning(config)):
-            _log.warning("%s", warning)
         process = _Process(config, dev, _workers(config, dev))
         try:
             process.prepare()
@@ -355,6 +353,8 @@ class _Process:
                 await asyncio.to_thread(self.dev.store_token, keys.root_token)
         elif core.seal.storage_type == "inmem":
             _log.warning('storage "inmem" loses everything when the server ends; it is for development')
+        if not self.dev and (warning := unauthenticated_access_warning(self.config)):
+            _log.warning("%s", warning)
         if not self.answering:
             await self.serve_requests(core)
         if self.control is not None and keys is not None:
