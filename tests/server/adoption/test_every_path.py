@@ -145,6 +145,7 @@ _NOT_ASKED = re.compile(
 """What belongs to the server and not to its data, is random or differs on purpose, and what changes something."""
 _IGNORED = {
     "mount_type", "running_plugin_version", "serial_number_source", "group_by",  # OpenBao has others, or none
+    "deprecation_status",  # earlier releases also show it for a mount of type generic
     "bound_cidr_list",
     "authority_key_id", "enable_aia_url_templating", "max_startup_backoff_duration", "min_startup_backoff_duration",
     "created_by", "deleted_by", "last_updated_by", "signature_bits", "allow_slashes_in_identity_templates",

@@ -15,7 +15,7 @@ async def test_it_is_passed_on(monkeypatch: pytest.MonkeyPatch) -> None:
     content = bytes(range(256)) * 20_000
     taken: list[tuple[bytes, bool]] = []
 
-    async def restore(sent: AsyncIterator[bytes], *, force: bool) -> None:
+    async def restore(sent: AsyncIterator[bytes], *, force: bool, new: bool) -> None:
         taken.append((b"".join([piece async for piece in sent]), force))
 
     async with cluster() as two:
@@ -31,7 +31,7 @@ async def test_it_is_passed_on(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_refusal_does_not_wait_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def restore(sent: AsyncIterator[bytes], *, force: bool) -> None:
+    async def restore(sent: AsyncIterator[bytes], *, force: bool, new: bool) -> None:
         raise InvalidRequest("it is no snapshot")
 
     async with cluster() as two:
