@@ -672,8 +672,13 @@ def test_a_household_comes_and_goes(chromium, accessible, server, client):
     chromium.click("Done")
     chromium.click("Delete")
     chromium.sees("Nobody can log in as tom any more")
+    client.write_data("sys/grants/entity/name/tom", data={"grants": {"family/bank": "reader"}})
     chromium.click("Delete")
     chromium.sees("tom is deleted.")
+    chromium.sees("Rotate these secrets, which they could read")
+    chromium.sees("family/bank")
+    accessible()
+    chromium.click("Done")
     with pytest.raises(hvac.exceptions.Forbidden):
         tom.auth.token.lookup_self()
     with pytest.raises(hvac.exceptions.InvalidRequest):
