@@ -6,6 +6,7 @@ gets a certificate for a key that it has created itself.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import secrets
@@ -52,21 +53,21 @@ class MemberRecord(StoredRecord):
 class Admission:
     def __init__(self, cluster: Cluster, seal: SealCore) -> None:
         self._cluster, self._seal = cluster, seal
-        self._challenges: dict[str, tuple[float, bytes]] = {}  # by node: expiry and secret
+        self._challenges: dict[str, tuple[float, bytes]] = {}  # by node: expiry and secret, oldest first
+        self._admitting = asyncio.Lock()  # otherwise concurrent requests could use one join token or one node ID
 
     async def challenge(self, node: str) -> dict[str, Any]:
         """Create a challenge for a node. The result includes what the node needs to ask people for key shares."""
         self._cluster.check_leading()
         if not NODE.fullmatch(node):
             raise InvalidRequest("server_id must be provided: up to 64 letters, digits, dots, dashes and underscores")
-        now = self._cluster.clock.time()
-        for old in [each for each, (ends, _) in self._challenges.items() if ends <= now]:
-            del self._challenges[old]
-        if len(self._challenges) >= _CHALLENGES and node not in self._challenges:
-            raise InvalidRequest("too many nodes have asked to join and not answered: try again in some minutes")
         secret = os.urandom(proof.SECRET)
         wrapped = await (await self._wrapping()).wrap(secret)
-        self._challenges[node] = now + _CHALLENGE_SECONDS, secret
+        self._challenges.pop(node, None)
+        self._challenges[node] = self._cluster.clock.time() + _CHALLENGE_SECONDS, secret
+        if len(self._challenges) > _CHALLENGES:
+            # Anyone can request challenges, so rejecting new ones would let anyone keep real nodes from joining.
+            del self._challenges[next(iter(self._challenges))]
         config = await self._seal.required_config()
         return {
             "challenge": proof.encode(wrapped),
@@ -93,6 +94,10 @@ class Admission:
 
     async def admit(self, answer: Answer) -> dict[str, Any]:
         """Make a node a member, and issue its certificate. Raises InvalidRequest."""
+        async with self._admitting:
+            return await self._admit(answer)
+
+    async def _admit(self, answer: Answer) -> dict[str, Any]:
         self._cluster.check_leading()
         cluster = self._cluster
         secret, changes = await self._secret(answer)

@@ -116,6 +116,15 @@ async def test_a_join_token_is_good_for_one_node_and_a_time(tmp_path):
         assert ids(a) == ["a", "b"]
 
 
+async def test_concurrent_nodes_cannot_share_a_join_token(tmp_path):
+    async with members(tmp_path, "a", "b", "c") as (a, b, c):
+        await a.initialize()
+        token = await a.cluster.admission.make_token(60)
+        outcomes = await asyncio.gather(b.join(a, token=token), c.join(a, token=token), return_exceptions=True)
+        assert len(ids(a)) == 2
+        assert ["unknown, used, or too old" in str(error) for error in outcomes if error] == [True]
+
+
 async def test_a_new_node_says_that_its_clock_is_wrong(tmp_path, caplog):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         key = await a.initialize()
@@ -164,14 +173,19 @@ async def test_challenges_are_answered_once_in_time_and_by_whom_they_were_given(
 
 @pytest.mark.advisory("HCSEC-2024-26", "CVE-2024-8185")
 async def test_the_number_of_unanswered_challenges_is_limited(tmp_path):
-    async with members(tmp_path, "a") as (a,):
-        await a.initialize()
-        for number in range(1000):
-            await a.cluster.admission.challenge(f"node-{number}")
-        with pytest.raises(InvalidRequest, match="too many nodes"):
-            await a.cluster.admission.challenge("late")
-        a.clock.advance(601)
-        assert await a.cluster.admission.challenge("late")
+    """Anyone can request challenges, so reaching the limit must not keep a real node from joining."""
+    async with members(tmp_path, "a", "b") as (a, b):
+        key = await a.initialize()
+        admission = a.cluster.admission
+        for number in (*range(1000), 0, 1000):
+            await admission.challenge(f"node-{number}")
+        for node, expected in (("node-1", "no expected answer"), ("node-0", "invalid answer"), ("node-2", "invalid")):
+            with pytest.raises(InvalidRequest, match=expected):
+                await admission.admit(Answer(node, "127.0.0.1:1", False, "", "", ""))
+        for node in ("node-0", "node-2"):
+            await admission.challenge(node)
+        await b.join(a, key)
+        assert ids(a) == ["a", "b"]
 
 
 async def test_a_voter_that_lost_its_disk_does_not_come_back_as_if_nothing_was(tmp_path):
