@@ -123,7 +123,7 @@ class ServerSnapshots:
         await asyncio.to_thread(remove_entry, Path(path), NO_NAMESPACES)
         if new:
             async with seal.lock:
-                if await seal.barrier.initialized():
+                if await seal.initialized():
                     raise InvalidRequest(
                         "the server was initialized while it received the snapshot; nothing was restored"
                     )
@@ -193,7 +193,7 @@ class ServerSnapshots:
         This is for a request that arrived while the server was sealed. Its token was not checked, so it must fail even
         if the server has been unsealed since.
         """
-        if await self._seal.barrier.initialized():
+        if await self._seal.initialized():
             raise Sealed
 
 

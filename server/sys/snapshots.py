@@ -5,8 +5,10 @@ The path contains ``raft`` as in Vault, but works for every store that can be co
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+
 from ...framework import NoParams, Response, read, update
-from ...framework.errors import InvalidRequest
+from ...framework.errors import InvalidRequest, PermissionDenied, Sealed
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
@@ -45,4 +47,20 @@ class SnapshotRoutes(SystemRoutes):
     async def _restore(self, req: CoreRequest, *, force: bool) -> None:
         if req.incoming.content is None:
             raise InvalidRequest("the request body must be a snapshot")
-        await self.core.snapshots.restore(req.incoming.content, force=force, new=req.token is None)
+        content = req.incoming.content if req.token is None else self._reauthorized(req, req.incoming.content)
+        await self.core.snapshots.restore(content, force=force, new=req.token is None)
+
+    async def _reauthorized(self, req: CoreRequest, content: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """Yield the request body, then check the token again. Raises PermissionDenied and Sealed.
+
+        An upload has no time limit, and restoring an older snapshot would undo the revocation of the caller's access.
+        """
+        async for chunk in content:
+            yield chunk
+        tenant, pipeline = self.core.tenant, self.core.pipeline
+        if tenant is None or pipeline is None:
+            raise Sealed
+        if not req.caller.num_uses:
+            await pipeline.check_sender(req.incoming)
+        elif await tenant.tokens.by_key(tenant.store, req.caller.key) is None:  # this request may be its last use
+            raise PermissionDenied

@@ -8,7 +8,7 @@ import hashlib
 import io
 import tarfile
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 
 import orjson
@@ -25,6 +25,8 @@ from caveau.framework.errors import (
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.seal.init import initialize
+from caveau.server.seal.shares import ShareConfig
+from caveau.server.seal.unseal import Invitation
 from caveau.storage.entry_stream import decoded
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
@@ -229,6 +231,38 @@ async def test_a_request_that_arrives_during_the_unseal_cannot_restore_without_a
     outcomes = await server.unseal_during(lambda: restore(server, content, force=True, token=""))
     assert {type(outcome) for outcome in outcomes} <= {Sealed, PermissionDenied}
     assert await value(server, "app") == "ours"
+
+
+@pytest.mark.parametrize("uses", [0, 1])
+@pytest.mark.parametrize("revoked", [False, True])
+async def test_a_restore_fails_if_its_token_is_revoked_during_the_upload(
+    server: Server, uses: int, revoked: bool
+) -> None:
+    await put(server, "app", "before")
+    token = await server.token(num_uses=uses)
+    content = await save(server)
+    await put(server, "app", "after")
+
+    async def upload() -> AsyncIterator[bytes]:
+        yield content[:1000]
+        if revoked:
+            await server.call("update", "auth/token/revoke", {"token": token})
+        yield content[1000:]
+
+    with pytest.raises(PermissionDenied) if revoked else nullcontext():
+        await server.call("update", "sys/storage/raft/snapshot", token=token, content=upload())
+    assert await value(server, "app") == ("after" if revoked else "before")
+
+
+async def test_a_node_that_waits_for_the_key_shares_of_a_cluster_accepts_no_snapshot_without_a_token(
+    server: Server, tmp_path: Path
+) -> None:
+    content = await save(server)
+    async with on_disk("sqlite", tmp_path / "other", start=False) as other:
+        other.core.seal.invitation = Invitation(ShareConfig(1, 1), pytest.fail)
+        with pytest.raises(Sealed):
+            await restore(other, content, force=True, token="")
+        assert not await other.core.seal.barrier.initialized()
 
 
 @pytest.mark.parametrize("sealed", [False, True])
