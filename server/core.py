@@ -260,11 +260,15 @@ class Core:
         return incoming.op == "read" and self.sealed_api.is_public(incoming.path)
 
     def path_of(self, incoming: Incoming) -> str:
-        """The path of a request. If it is in ``sys/`` of a namespace, the path of the namespace is removed."""
-        if "/sys/" in incoming.path and self.namespaces is not None:
+        """The path of a request. If it is in ``sys/`` of a namespace, the path of the namespace is removed.
+
+        Trailing slashes are removed too, except for a list, because ``sys/`` can be tuned to ignore them.
+        """
+        path = incoming.path
+        if "/sys/" in path and self.namespaces is not None:
             with contextlib.suppress(NotFound):
-                return self.namespaces.of_request(incoming)[1]
-        return incoming.path
+                path = self.namespaces.of_request(incoming)[1]
+        return path if incoming.op in ("list", "scan") else path.rstrip("/")
 
     def is_about_this_node(self, incoming: Incoming) -> bool:
         """Whether the node that received the request must answer it, whatever its role in the cluster."""

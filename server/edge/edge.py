@@ -290,13 +290,15 @@ class Edge:
 
     def _opens(self, op: str, path: str) -> bool:
         """Whether this listener answers the request without a token, even if the server is sealed."""
-        return op == "read" and any(route.regex.fullmatch(path.removeprefix("sys/")) for route in self._opened)
+        if op != "read" or not path.startswith("sys/"):
+            return False
+        return any(route.regex.fullmatch(path.removeprefix("sys/")) for route in self._opened)
 
     def _guard(self, path: str, headers: Mapping[str, str]) -> None:
         """Reject requests that are not for this listener, or may be forged (server-side request forgery)."""
         if self._listener.role == "metrics_only" and path not in _METRICS_ONLY:
             raise NotFound("")
-        if self._listener.disallow_metrics and path == "sys/metrics":
+        if self._listener.disallow_metrics and path.rstrip("/") == "sys/metrics":
             raise PermissionDenied("metrics endpoint is disabled for this listener")
         if self._listener.require_request_header and headers.get("X-Vault-Request") != "true":
             raise PreconditionFailed('missing "X-Vault-Request" header')

@@ -98,6 +98,25 @@ async def test_a_listener_without_metrics(server):
         assert (await http.ask("GET", "/v1/sys/mounts")).status == 200
 
 
+async def test_unauthenticated_access_applies_only_to_paths_in_sys(server):
+    async with serving(server, unauthenticated_metrics_access=True, unauthenticated_pprof_access=True) as http:
+        for path in ("metrics", "pprof/goroutine"):
+            assert (await http.ask("GET", f"/v1/sys/{path}", token="")).status == 200
+            assert (await http.ask("GET", f"/v1/{path}", token="")).status == 403
+
+
+async def test_a_trailing_slash_does_not_bypass_the_settings_of_a_listener(server):
+    await server.call("update", "sys/namespaces/team")
+    settings = {"disallow_metrics": True, "redact_version": True, "disable_unauthed_generate_root_endpoints": True}
+    async with serving(server, **settings) as http:
+        for prefix in ("/v1/team/sys", "/v1/sys"):
+            tuned = await http.ask("POST", f"{prefix}/mounts/sys/tune", {"trim_request_trailing_slashes": True})
+            assert tuned.status == 204
+            assert (await http.ask("GET", f"{prefix}/seal-status/", token="")).json["version"] == ""
+        assert (await http.ask("POST", "/v1/sys/generate-root/attempt/", token="")).status == 405
+        assert (await http.ask("GET", "/v1/sys/metrics/")).status == 403
+
+
 class HeldStore(InmemStore):
     """Commits land once ``released`` is set. ``holds``: set when one waits for this."""
 
