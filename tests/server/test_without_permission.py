@@ -77,10 +77,6 @@ def some_rules(chance: random.Random, paths: list[str]) -> str:
         parts = [part if not index or chance.random() < 0.7 else "+" for index, part in enumerate(path.split("/"))]
         start = path[: chance.randint(len(path) // 2, len(path))]
         rule = chance.choice((path, "/".join(parts), f"{start}*", "/".join(parts[:-1]) + "/*"))
-        if rule.endswith("/") and "+" in rule:
-            # Such a rule can match another spelling of a name. It then decides reads but not writes, and the reported
-            # capabilities are those for reads.
-            rule = path
         words = ("create", "read", "update", "patch", "delete", "list", "sudo")
         rules[rule] = ["deny"] if chance.random() < 0.1 else chance.sample(words, chance.randint(2, len(words)))
     rules["sys/capabilities-self"] = ["update"]
