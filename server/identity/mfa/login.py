@@ -72,6 +72,7 @@ class LoginMfa:
         self._enforced = enforced
         self._clock = clock
         self._pending: dict[str, Pending] = {}
+        self._verifying: dict[str, Pending] = {}  # logins whose factors are being verified right now
         self.factors = Factors(clock)
 
     async def begin(
@@ -92,10 +93,13 @@ class LoginMfa:
             response.auth, response.bare = None, True  # there is nothing to wrap until there is a token
 
             async def finish() -> None:
+                self._verifying[pending.id] = pending
                 try:
                     await self._finish(req, response, pending, credentials)
                 except Refused:
                     raise PermissionDenied from None
+                finally:
+                    self._verifying.pop(pending.id, None)
 
             req.after_commit.append(finish)
             return
@@ -138,9 +142,10 @@ class LoginMfa:
         self._pending[pending.id] = pending
 
     def discard(self, entity_ids: set[str]) -> None:
-        """Discard the pending logins of these entities."""
-        for id_ in [id_ for id_, pending in self._pending.items() if pending.entity_id in entity_ids]:
-            del self._pending[id_]
+        """Discard the pending logins of these entities, including those whose factors are being verified."""
+        for logins in (self._pending, self._verifying):
+            for id_ in [id_ for id_, pending in logins.items() if pending.entity_id in entity_ids]:
+                del logins[id_]
 
     def _find(self, req: CoreRequest, request_id: str) -> Pending:
         pending = self._pending.get(request_id)
@@ -168,13 +173,17 @@ class LoginMfa:
         async def finish() -> None:
             if self._pending.pop(request_id, None) is None:  # only one of several concurrent requests succeeds
                 raise InvalidRequest("invalid request ID")
+            self._verifying[request_id] = pending
             try:
                 await self._finish(req, response, pending, credentials)
             except BaseException as error:
-                self._pending[request_id] = pending
+                if request_id in self._verifying:  # otherwise it was discarded in the meantime
+                    self._pending[request_id] = pending
                 if isinstance(error, Refused):
                     raise PermissionDenied(str(error)) from None
                 raise
+            finally:
+                self._verifying.pop(request_id, None)
 
         req.after_commit.append(finish)
         return response
@@ -199,6 +208,8 @@ class LoginMfa:
                 await admit_lease(call)
             made = Response(warnings=response.warnings)
             await issue(call, made, pending.auth, profile, pending.role, pending.path)
+            if pending.id not in self._verifying:  # the user's sessions were revoked in the meantime
+                raise PermissionDenied
             if incoming.wrap_ttl and has_content(made):
                 return await wrap(tenant, txn, made, incoming.path, incoming.wrap_ttl, incoming.id)
             return made

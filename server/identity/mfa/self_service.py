@@ -27,6 +27,8 @@ _OPTIONAL, _REQUIRED = "own-choice", "two-factor-required"
 _METHOD_NAME = "authenticator"
 _DEFAULT_SETTINGS = TotpSettings(issuer="Caveau", max_validation_attempts=5)
 _GENERATE = "identity/mfa/method/totp/generate"
+_MAX_WRONG_CODES = 10  # in a row, as current_code
+_WRONG_CODES_WAIT_SECONDS = 3600
 
 
 class CurrentCode(Params):
@@ -200,12 +202,15 @@ async def _unavailable(req: CoreRequest, profile: Profile, status: Status, authe
     assigned = status.is_assigned(authenticator.method_id)
     if assigned and not FurtherRequests(req).may("update", _GENERATE, {"method_id": authenticator.method_id}):
         return "an administrator manages the second factor for your logins"
+    # A token that was given to an application must not lock out its creator, with a new key or with wrong codes.
+    if (mount := _login_mount(req)) is None:
+        return "only the token of a login can change two-factor authentication, not a token that it has created"
     if authenticator.secret is not None:
         return ""  # every change needs a current code
     if status.external:
         return "an administrator manages the second factor for your logins"
-    if (mount := _login_mount(req)) is None:  # a token that was given to an application must not lock out its creator
-        return "only the token of a login can turn on two-factor authentication, not a token that it has created"
+    if req.caller.type == "batch":  # it survives "Lost phone", after which it could enroll the lost phone again
+        return "a batch token cannot turn on two-factor authentication, because it cannot be revoked"
     optional = await _optional_enforcement(req, authenticator.method_id)
     kind = mount.entry.type.removeprefix("ns_")
     enforcements = req.tenant.namespaces.mfa.matching(req.tenant.namespace, mount, profile)
@@ -248,16 +253,23 @@ async def provision(req: CoreRequest) -> str:
 
 
 def _verify(req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> Secret:
-    """Verify a code with the same limit of attempts as logins, and return the secret with the code marked as used."""
+    """Verify a code, and return the secret with the code marked as used.
+
+    The limit of logins alone would allow a stolen token 14,400 guesses a day, and let it block the user's logins for as
+    long as it is valid. A second, stricter limit therefore applies here.
+    """
     if authenticator.secret is None:
         raise InvalidRequest("two-factor authentication is off")
     if not code:
         raise InvalidRequest("current_code is required: a code from your authenticator, or a recovery code")
     factors = req.tenant.namespaces.mfa.logins.factors
+    attempts = "current_code", profile.id
     try:
+        factors.try_once(attempts, _MAX_WRONG_CODES, _WRONG_CODES_WAIT_SECONDS)
         proof = factors.check(authenticator.method_id, authenticator.settings, profile.id, authenticator.secret, code)
     except Refused as refused:
         raise InvalidRequest(f"current_code was not accepted: {refused}") from None
+    factors.tries.pop(attempts, None)
     return proof.applied_to(authenticator.secret)
 
 

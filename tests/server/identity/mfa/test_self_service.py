@@ -9,6 +9,7 @@ from urllib.parse import unquote
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
+from caveau.server.identity.mfa.factors import Given
 
 SELF = "identity/mfa/self/"
 
@@ -242,3 +243,59 @@ async def test_in_a_namespace(server):
     assert await logs_in(server, server.code(app), namespace="team/")
     with pytest.raises(InvalidRequest, match="no entity in this namespace"):
         await enable(server, outside, namespace="team/")
+
+
+async def test_a_child_token_cannot_try_codes(server):
+    await server.policy("p", 'path "auth/token/create" { capabilities = ["update"] }')
+    token = await session(server)
+    app, codes = await enable(server, token)
+    child = await server.token(["default"], by=token)
+    for code in (*["000000"] * 5, codes[0]):
+        with pytest.raises(InvalidRequest, match="only the token of a login"):
+            await server.call("update", SELF + "disable", {"current_code": code}, child)
+    assert await logs_in(server, server.code(app)), "it has not used up the attempts of the user"
+
+
+async def test_a_stolen_token_has_ten_guesses_an_hour(server):
+    token = await session(server)
+    app, codes = await enable(server, token)
+    for _ in range(11):  # correct codes do not count
+        renewed = await server.call("update", SELF + "recovery-codes", {"current_code": codes[0]}, token)
+        codes = renewed.data["recovery_codes"]
+    for _ in range(10):
+        with pytest.raises(InvalidRequest, match="incorrect"):
+            await server.call("update", SELF + "disable", {"current_code": "000000"}, token)
+        server.clock.advance(31)
+    for _ in range(5):
+        with pytest.raises(InvalidRequest, match="try again in 3600 seconds"):
+            await server.call("update", SELF + "disable", {"current_code": codes[0]}, token)
+    assert await logs_in(server, server.code(app)), "the token cannot keep the user from logging in"
+    server.clock.advance(3600)
+    await server.call("update", SELF + "disable", {"current_code": codes[0]}, token)
+
+
+async def test_the_batch_token_of_a_lost_phone_cannot_enroll(server):
+    await server.call("update", "auth/userpass/users/ann", {"token_type": "batch"})
+    phone = await session(server)
+    await server.call("update", f"identity/entity/id/{server.ann}/lost-phone")
+    with pytest.raises(InvalidRequest, match="batch token"):
+        await enable(server, phone)
+
+
+@pytest.mark.parametrize("way", ["header", "validate", "validate again"])
+async def test_a_password_reset_cancels_a_login_whose_factor_is_being_verified(server, monkeypatch, way):
+    await server.enforce()
+    code, verify = server.code(await server.app()), Given.verify
+
+    async def verify_during_reset(given, method):
+        monkeypatch.setattr(Given, "verify", verify)
+        await server.call("update", f"identity/entity/id/{server.ann}/reset-password")
+        return await verify(given, method)
+
+    request = await server.begin()
+    monkeypatch.setattr(Given, "verify", verify_during_reset)
+    first_code = "000000" if way == "validate again" else code
+    with pytest.raises(PermissionDenied):
+        await (server.log_in(f"phone:{code}") if way == "header" else server.validate(request, first_code))
+    with pytest.raises(InvalidRequest, match="invalid request ID"):
+        await server.validate(request, code)
