@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Final, NoReturn
 
 from ...framework import Response
 from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
+from ...framework.params import PageParams
 from ...framework.routes import Route
 from ...framework.slices import Slices
 from ...framework.storage import ReadView
@@ -68,7 +70,9 @@ def authorize(req: CoreRequest, route: Route) -> Decision:
     req.decision = decision
     if decision.pagination_limit and _is_unlimited(incoming.data.get("limit")):
         req.data = {**incoming.data, "limit": decision.pagination_limit}
-    if decision.filter_before_paging:
+    # A route that does not declare "after" may still honour it, for example that of an external plugin.
+    if decision.filter_path and req.op == "list" and (issubclass(route.params, PageParams) or "after" in req.data):
+        req.decision = replace(decision, filter_before_paging=True)
         req.data = {name: value for name, value in req.data.items() if name not in ("after", "limit")}
     return decision
 

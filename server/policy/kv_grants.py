@@ -18,7 +18,7 @@ from ...framework.secret_keeper import SecretKeeper
 from ..mounts.mounts import Mount, Router
 from ..mounts.path_names import PathName
 from .acl import ACL
-from .grant import Decision, Grant
+from .grant import Grant
 from .parse import Rule
 
 if TYPE_CHECKING:
@@ -141,14 +141,6 @@ class _Contribution(NamedTuple):
     source: str
     rule_path: str
     capabilities: frozenset[str]
-
-
-class _CombinedRule(Grant):
-    """A policy rule, if there is one, merged with what grants allow on its path."""
-
-    def _decision(self, operation: str) -> Decision:
-        decision = super()._decision(operation)
-        return replace(decision, filter_before_paging=operation == "list" and bool(decision.filter_path))
 
 
 def with_grants(acl: ACL, profile: Profile | None, router: Router) -> ACL:
@@ -309,5 +301,5 @@ def _combine(policy: Grant | None, contributions: Sequence[_Contribution], *, fi
     rule = replace(_EMPTY_RULE, filter_path=_ONLY_VISIBLE_KEYS if filtered else "")
     added = tuple((each.source, replace(rule, capabilities=each.capabilities)) for each in contributions)
     if policy is None:
-        return _CombinedRule(contributions[0].rule_path, added)
-    return _CombinedRule(policy.path, policy.rules + added)
+        return Grant(contributions[0].rule_path, added)
+    return Grant(policy.path, policy.rules + added)

@@ -232,3 +232,34 @@ async def test_a_list_filter_can_refer_to_the_namespace_of_the_token(server, req
     response = Response(data={"keys": ["admin", "web"]})
     await authorization.filter_keys(request, "sys/policies/acl/{{.key}}", response)
     assert response.data["keys"] == ["web"]
+
+
+@pytest.mark.parametrize(
+    ("op", "folder", "page", "keys"),
+    [
+        ("list", "v2/metadata/", {}, "bd"),
+        ("list", "v2/metadata/", {"limit": 1}, "b"),
+        ("list", "v2/metadata/", {"after": "b", "limit": 1}, "d"),
+        ("list", "v2/metadata/", {"after": "d"}, "f"),
+        ("list", "v2/metadata/", {"after": "f"}, ""),
+        ("list", "v2/metadata/", {"after": "z"}, ""),
+        ("scan", "v2/metadata/", {"after": "b", "limit": 1}, "bdf"),
+        ("list", "v1/", {}, "bdf"),
+        ("list", "v1/", {"after": "b"}, "df"),
+    ],
+)
+async def test_pages_of_a_filtered_list_do_not_depend_on_hidden_names(server, op, folder, page, keys):
+    for version, prefix in (("1", "v1/"), ("2", "v2/data/")):
+        await server.call("update", f"sys/mounts/v{version}", {"type": "kv", "options": {"version": version}})
+        for name in "abcdefg":
+            await server.call("update", prefix + name, {"data": {"a": "b"}})
+    await server.policy(
+        "p",
+        f"""path "{folder}" {{
+          capabilities = ["list", "scan"]
+          pagination_limit = 2
+          list_scan_response_keys_filter_path = "{{{{.path}}}}{{{{.key}}}}"
+        }}"""
+        + "".join(f'\npath "{folder}{name}" {{ capabilities = ["read"] }}' for name in "bdf"),
+    )
+    assert (await server.call(op, folder, page, await server.token(["p"]))).data["keys"] == list(keys)
