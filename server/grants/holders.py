@@ -6,7 +6,7 @@ policy name ``grant-<id of the entity or group>``. No such policy is stored.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from ..identity.directory import Directory
 from ..identity.records import Entity, Group
 from ..mounts.canonical import path_problem
 from ..mounts.mounts import Mount
+from ..policy import ACL
 from ..policy.kv_grants import (
     EDITOR,
     LEVELS,
@@ -223,6 +224,23 @@ async def _warnings(
     return warnings
 
 
+async def is_denied(req: CoreRequest, holder: Holder, grant: KvGrant, detached: Collection[str]) -> bool:
+    """Return whether a ``deny`` rule would override a grant after the policies in ``detached`` were detached."""
+    tenant, record, mount = req.tenant, holder.record, mounts_by_uuid(req)[grant.mount]
+    assert isinstance(mount.engine, SecretKeeper)
+    profile = await tenant.identity.profile(req.root, record.id) if isinstance(record, Entity) else None
+    names = [name for name in record.policies if name not in detached]
+    if profile is not None:
+        names += [name for group in profile.groups for name in group.policies]
+        profile = replace(profile, policies=(), compiled={})
+    acl = await tenant.policies.acl(tenant.store, tuple(names), profile)
+    return _denies(acl, mount.point + mount.engine.data_path(grant.path))
+
+
+def _denies(acl: ACL, api_path: str) -> bool:
+    return any("deny" in words for words in acl.sources(acl.allow("read", api_path).path).values())
+
+
 async def _other_access(req: CoreRequest, holder: Holder, mount: Mount, path: str, level: str) -> list[str]:
     """Warn if the holder's policies deny the path, or if they or the grants of groups allow more than ``level``."""
     tenant, record, engine = req.tenant, holder.record, mount.engine
@@ -232,8 +250,7 @@ async def _other_access(req: CoreRequest, holder: Holder, mount: Mount, path: st
         profile = replace(profile, entity=replace(profile.entity, grants=()), compiled={})
     acl = await tenant.policies.acl(tenant.store, record.policies, profile)
     full_path, api_path = mount.point + path, mount.point + engine.data_path(path)
-    decision = acl.allow("read", api_path)
-    if any("deny" in words for words in acl.sources(decision.path).values()):
+    if _denies(acl, api_path):
         return [f"A policy denies {holder.label} access to {full_path}, which overrides this grant."]
     if level == EDITOR:
         return []

@@ -112,6 +112,8 @@ class GrantMove:
     def _controls(self, location: Location, path: str) -> bool:
         """Return whether the caller can read and change a secret, or every secret that a folder could contain."""
         req, api_path = self._req, location.mount.point + location.engine.data_path(path)
+        if req.permissions.expires_at is not None:  # a grant never expires, so it would outlive these permissions
+            return False
         if is_folder(path):
             if not req.permissions.is_uniform(req.tenant.below(req.caller, api_path)):
                 return False

@@ -143,9 +143,13 @@ class GrantRoutes(SystemRoutes):
         await holders.authorize_granting(req, holder)
         grants = {(grant.mount, grant.path): grant for grant in holder.record.grants}
         converted, warnings = dict[str, KvGrant](), list[str]()
-        for name, policy in (await _generated_policies(req, holder)).items():
+        generated = await _generated_policies(req, holder)
+        unflagged = {name for name, policy in generated.items() if not policy.flags}
+        for name, policy in generated.items():
             if policy.flags:
                 warnings.append(f"The policy {name} was not converted ({', '.join(policy.flags)}). Review its text.")
+            elif await holders.is_denied(req, holder, policy.grant, unflagged):
+                warnings.append(f"The policy {name} was not converted: another policy's deny would override the grant.")
             elif grants.setdefault((policy.grant.mount, policy.grant.path), policy.grant) != policy.grant:
                 warnings.append(f"The policy {name} was not converted: {policy.full_path} already has another level.")
             else:

@@ -274,3 +274,29 @@ async def test_generated_policies_are_recognized_flagged_and_converted(server, a
     assert await server.grants("ann") == {"v2/family/": "reader"}
     attached = (await server.call("read", "identity/entity/name/ann")).data["policies"]
     assert set(attached) == policies.keys() - {"v2-family-reader"}
+
+
+@pytest.mark.parametrize("denied", ["entity/name/ann", "group/name/family"])
+async def test_a_policy_that_overrides_a_broader_deny_is_not_converted(server, ann, denied):
+    await server.policy("v2-family-reader", generated_reader("family"))
+    await server.policy("nothing", rules(**{"v2/*": "deny"}))
+    await server.group("family", "ann")
+    policies = {"entity/name/ann": ["v2-family-reader"], "group/name/family": []}
+    policies[denied].append("nothing")
+    for holder, names in policies.items():
+        await server.call("update", f"identity/{holder}", {"policies": names})
+    response = await server.call("update", "sys/grants/convert/entity/name/ann")
+    assert response.data == {"converted": [], "grants": {}}
+    assert "deny would override" in response.warnings[0]
+    assert await server.allows(ann, "read", "v2/data/family/wifi")
+
+
+async def test_a_move_does_not_make_expiring_access_permanent(server):
+    rule = """path "v1/prod/*" {
+      capabilities = ["create", "read", "update", "delete"]
+      expiration   = "2099-01-01T00:00:00Z"
+    }"""
+    bob = await server.user("bob", rule)
+    await server.grant("bob", {"v1/family/wifi": "editor"})
+    await move(server, "v1/family/wifi", "v1/prod/db", bob)
+    assert await server.grants("bob") == {"v1/family/wifi": "editor"}
