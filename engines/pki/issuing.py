@@ -213,7 +213,9 @@ class Issuing(Store):
         name, der_ = storage_name(serial_text(certificate.serial_number)), certificate.public_bytes(Encoding.DER)
         named, authorities = authority_of(certificate), await self.authorities(storage)
         authority = known_authority(authorities, certificate, named)
-        if ended := [each for each in authorities.issuers.values() if each.der == der_ and not each.revoked]:
+        signed = certificate.tbs_certificate_bytes  # the same certificate can have several valid signatures
+        active = (each for each in authorities.issuers.values() if not each.revoked)
+        if ended := [each for each in active if each.certificate.tbs_certificate_bytes == signed]:
             for each in ended:
                 authorities = authorities.with_issuer(each.revoked_at(self.clock.time()))
             self.save_authorities(storage, authorities)

@@ -92,8 +92,13 @@ class RevocationRoutes(Status):
                     " necessary"
                 )
         for issuer in authorities.issuers.values():
-            if issuer.certificate == certificate and issuer.self_signed:
-                raise InvalidRequest(f"adding issuer (id: {issuer.id}) to its own CRL is not allowed")
+            # Signatures are not compared: anyone can turn an ECDSA signature into another valid one, and a CRL entry
+            # applies to both certificates.
+            if issuer.certificate.tbs_certificate_bytes == certificate.tbs_certificate_bytes:
+                if issuer.self_signed:
+                    raise InvalidRequest(f"adding issuer (id: {issuer.id}) to its own CRL is not allowed")
+                if not issuer.revoked:
+                    return issuer.certificate
         return certificate
 
     async def _revoke(self, req: Request, certificate: x509.Certificate) -> Response:

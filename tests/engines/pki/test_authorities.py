@@ -7,12 +7,13 @@ from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network
 
 import pytest
-from caveau.engines.pki import Pki
+from caveau.engines.pki import Pki, der, pem
 from caveau.framework.engine import Context
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -594,4 +595,25 @@ async def test_permission_to_revoke_certificates_cannot_disable_an_issuer(server
     leaf = (await post(f"issuer/{issuer}/issue/any", common_name="a.example.com")).data
     assert (await post("revoke", token, **{field: leaf[field]})).data["state"] == "revoked"
     await post("revoke", await server.token(["leaves", "issuers"]), **{field: signed[0][field]})
+    assert (await server.call("read", f"pki/issuer/{issuer}")).data["revoked"]
+
+
+def with_other_signature(text):
+    """Return the certificate with the signature (r, -s), which is as valid as (r, s) and needs no private key."""
+    original = x509.load_pem_x509_certificate(text.encode())
+    r, s = decode_dss_signature(original.signature)
+    algorithm = der.tlv(0x30, der.oid(original.signature_algorithm_oid.dotted_string))
+    signature = der.tlv(0x03, b"\0" + encode_dss_signature(r, ec.SECP256R1().group_order - s))
+    return pem.encode(der.tlv(0x30, original.tbs_certificate_bytes, algorithm, signature))
+
+
+async def test_an_issuer_is_recognized_with_another_signature(server):
+    post, signed, issuer = await intermediates(server)
+    await server.policy("leaves", 'path "pki/revoke" { capabilities = ["update"] }')
+    token, altered = await server.token(["leaves"]), with_other_signature(signed[0]["certificate"])
+    with pytest.raises(PermissionDenied, match=f"pki/issuer/{issuer}/revoke"):
+        await post("revoke", token, certificate=altered)
+    with pytest.raises(InvalidRequest, match="to its own CRL"):
+        await post("revoke", token, certificate=with_other_signature(signed[0]["issuing_ca"]))
+    await post("revoke", certificate=altered)
     assert (await server.call("read", f"pki/issuer/{issuer}")).data["revoked"]
