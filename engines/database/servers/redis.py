@@ -23,7 +23,7 @@ with extra("redis", "the database plugin for Redis"):
     from redis.asyncio import Connection, SSLConnection
     from redis.asyncio.retry import Retry
     from redis.backoff import NoBackoff
-    from redis.exceptions import AuthenticationError, NoPermissionError, RedisError, ResponseError
+    from redis.exceptions import AuthenticationError, InvalidResponse, NoPermissionError, RedisError, ResponseError
 
 _CONNECT_SECONDS, _ANSWER_SECONDS = 5, 20
 _FAILURES = (RedisError, OSError, ValueError)  # ValueError: the host cannot be a name
@@ -206,6 +206,10 @@ def _kind(error: Exception) -> type[DatabaseFailed]:
 
 
 def _explain(node: Node, error: Exception) -> str:
+    # The parser's errors quote what it has received, which would disclose the banner of another kind of service. It
+    # raises a plain ValueError for a line that starts like a number or a list, such as the greeting of IMAP.
+    if isinstance(error, InvalidResponse) or type(error) is ValueError:
+        return f"Redis at {node[0]}:{node[1]}: the response is not in the Redis protocol"
     return f"Redis at {node[0]}:{node[1]}: {str(error).partition(chr(10))[0] or type(error).__name__}"
 
 

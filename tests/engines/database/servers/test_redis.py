@@ -239,3 +239,17 @@ async def test_tls_trusts_only_what_the_settings_say(database):
 def test_settings_that_are_refused(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         Redis({"host": "127.0.0.1", "port": 1, "username": "a", "password": "b", **settings})
+
+
+@pytest.mark.parametrize("banner", [b"SSH-2.0-internal\r\n", b"* OK internal IMAP\r\n"])
+async def test_the_banner_of_another_service_is_not_quoted(banner):
+    async def greet(reader, writer):
+        writer.write(banner)
+        await reader.read()
+        writer.close()
+
+    async with await asyncio.start_server(greet, "127.0.0.1", 0) as service:
+        port = service.sockets[0].getsockname()[1]
+        with pytest.raises(DatabaseFailed, match="not in the Redis protocol") as failed:
+            await Redis({"host": "127.0.0.1", "port": port, "username": "a", "password": "b"}).verify()
+    assert "internal" not in str(failed.value)
