@@ -15,6 +15,7 @@ import signal
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import _lru_cache_wrapper
 from pathlib import Path
 from types import FunctionType
@@ -74,6 +75,7 @@ class Runner:
         self._kills: defaultdict[object, Counter[pytest.Item]] = defaultdict(Counter)  # by function and by statement
         self._functions: list[FunctionType] = []
         self._caches: list[_lru_cache_wrapper] = []
+        self._thread_pools: list[ThreadPoolExecutor] = []
         self._in_child = False
 
     @pytest.hookimpl(tryfirst=True)
@@ -143,6 +145,8 @@ class Runner:
                 self._functions.append(value)
             elif type(value) is _lru_cache_wrapper and self._is_mutated(value.__wrapped__):
                 self._caches.append(value)
+            elif type(value) is ThreadPoolExecutor:
+                self._thread_pools.append(value)
         gc.freeze()  # or the collector would make each child copy most of the memory
 
     def _is_mutated(self, function: object) -> bool:
@@ -178,6 +182,8 @@ class Runner:
             trial.mutant.activate(self._functions)
         for cache in self._caches:
             cache.cache_clear()
+        for pool in self._thread_pools:  # their threads do not exist after a fork
+            pool.__init__(pool._max_workers)
         for descriptor in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), descriptor)
         for position, test in enumerate(trial.tests):
