@@ -565,3 +565,11 @@ async def test_the_lease_id_of_a_missing_token_is_deleted(db, monkeypatch, by_ti
     await (db.tenant.revocations.tidy() if by_tidy else db.tenant.revocations.revoke_prefix_later("auth"))
     await db.reap()
     assert await db.keys_stored(PREFIX + "lease/id/") == []
+
+
+async def test_the_leases_of_a_token_are_listed_up_to_a_limit(db):
+    _, owner = await token(db)
+    for id_ in ("db/creds/web.1/a", "db/creds/web.1/b"):
+        await add(db, id_, token=owner.key)
+    await add(db, "db/creds/web.1/0")
+    assert await db.tenant.leases.owned_by(db.tenant.store, owner.key, 1) == [("root", "db/creds/web.1/a")]

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.framework import Params, Response
-from caveau.framework.errors import NotFound, PermissionDenied, UnsupportedPath
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
+from caveau.framework.params import PageParams
 from caveau.server.mounts.layout import visits
 from caveau.server.mounts.path_names import PathName
 from caveau.server.pipeline import authorization
@@ -263,3 +264,33 @@ async def test_pages_of_a_filtered_list_do_not_depend_on_hidden_names(server, op
         + "".join(f'\npath "{folder}{name}" {{ capabilities = ["read"] }}' for name in "bdf"),
     )
     assert (await server.call(op, folder, page, await server.token(["p"]))).data["keys"] == list(keys)
+
+
+@pytest.fixture
+async def filtered_page(server, request_for):
+    """Authorize a list request with a filter. Returns the parameters for its handler, and the keys for the client."""
+    rule = 'path "f/*" { capabilities = ["read", "list"] list_scan_response_keys_filter_path = "{{.path}}{{.key}}" }'
+    await server.policy("p", rule)
+
+    async def page(**data):
+        request, response = await request_for("list", "f/", data), Response(data={"keys": ["0", "a", "b"]})
+        request.path_names = ()
+        decision = authorization.authorize(request, route(params=PageParams))
+        await authorization.filter_keys(request, decision.filter_path, response)
+        return request.data, response.data["keys"]
+
+    return page
+
+
+async def test_only_the_paging_parameters_of_a_filtered_list_are_kept_from_its_handler(filtered_page):
+    assert await filtered_page(after="0", limit=1, other="x") == ({"other": "x"}, ["a"])
+
+
+@pytest.mark.parametrize("limit", [0, -1])
+async def test_a_filtered_list_is_complete_without_a_positive_limit(filtered_page, limit):
+    assert await filtered_page(limit=limit) == ({}, ["0", "a", "b"])
+
+
+async def test_a_filtered_list_rejects_a_limit_that_is_no_integer(filtered_page):
+    with pytest.raises(InvalidRequest, match="limit must be an integer"):
+        await filtered_page(limit="x")

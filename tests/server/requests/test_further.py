@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import replace
 
 import pytest
 from caveau.framework import Response
 from caveau.framework.errors import PermissionDenied, Sealed
-from caveau.server.requests.further import FurtherRequests, answering, may_below
+from caveau.server.requests.further import FurtherRequests, answering, may_below, transactional
 from caveau.server.requests.request import CoreRequest, Incoming, Outcome, Within
 
 RULES = """
@@ -135,3 +136,18 @@ async def test_a_token_with_limited_uses_and_a_sealed_server_make_no_subrequests
     with pytest.raises(PermissionDenied) as denial:
         await FurtherRequests(parent).ask("read", "kv-v1/open/a")
     assert "limited number of uses" in denial.value.hint
+
+
+@pytest.mark.parametrize("commits", [True, False])
+async def test_a_transactional_subrequest_to_sys_is_committed_with_its_parent(server, parent, commits):
+    await server.policy("p", 'path "sys/policies/acl/new" { capabilities = ["update"] }')
+
+    async def write(txn):
+        subrequests = FurtherRequests(replace(parent, root=txn, after_commit=[]))
+        await subrequests.ask("update", "sys/policies/acl/new", {"policy": "# text"}, transactional("write_policy"))
+        if not commits:
+            raise PermissionDenied
+
+    with contextlib.suppress(PermissionDenied):
+        await server.tenant.store.run(write)
+    assert ("new" in (await server.call("list", "sys/policies/acl")).data["keys"]) is commits

@@ -233,3 +233,11 @@ async def test_an_accessor_cannot_point_into_the_data_of_a_secrets_engine(bare):
     key = "0" * 32 + f".root/logical/uuid/secret.{TEAM.id}"
     await bare.write(bare.tokens.put, bare.entry(key=key))
     assert await bare.tokens.by_accessor(bare.store, bare.tokens._accessors.of(key)) is None
+
+
+async def test_a_token_is_in_the_index_of_its_entity_until_it_is_revoked(bare):
+    index = f"{ROOT.prefix}sys/token/entity/"
+    entry, _ = await bare.create(entity_id="ann")
+    assert list(bare.stored(index)) == [f"ann/{entry.key}"]
+    await bare.write(bare.tokens.trees.revoke, entry.key)
+    assert not bare.stored(index)
