@@ -204,7 +204,9 @@ class GrantsACL(ACL):
         return {word for each in _contributions(target) for word in each.capabilities} if target else set()
 
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
-        policy = super()._grant("list" if path[-1:] == "/" else "read", path, names)
+        if names:  # KV paths have none, so only policies apply
+            return super().capabilities(path, names)
+        policy = super()._grant("list" if path[-1:] == "/" else "read", path)
         words = _NONE if policy is None else policy.rule.capabilities
         return ["deny"] if "deny" in words else sorted(words | self._added(path)) or ["deny"]
 
