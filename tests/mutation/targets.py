@@ -51,6 +51,7 @@ TARGETS = {
         _files("server/policy", "acl paths grant templating respelled"),
         _files("server/policy", "test_acl test_decisions test_paths test_respelled test_templating"),
     ),
+    "grants": Target(["server/policy/kv_grants.py"], ["server/policy/test_kv_grants.py"]),
     "authorization": Target(
         ["server/pipeline/authorization.py", "server/requests/further.py"],
         ["server/pipeline/test_authorization.py", "server/requests/test_further.py"],
