@@ -13,7 +13,7 @@ from .servers import NotCopied, Servers
 _SETTINGS = ("identity/oidc/config", "sys/quotas/config", "sys/rotate/config")
 _STAYS = re.compile(
     r"auth/token/accessors|identity/(alias|persona|entity-alias|group-alias)/id|identity/(entity|group)/name"
-    r"|identity/mfa/method(/\w+)?|sys/(grants/.*|leases/lookup|raw|version-history|policy|policies/detailed/acl)"
+    r"|identity/mfa/(method(/\w+)?|status)|sys/(grants/.*|leases/lookup|raw|version-history|policy|policies/detailed/acl)"
     r"|sys/(config/ui/headers|namespaces|quotas/rate-limit|quotas/lease-count|plugins/.*)|.*/certs(/detailed|/revoked)?|.*/eab|.*/detailed-metadata"
 )
 """Lists of what the documentation says stays behind, of what is shown elsewhere too, and of what is copied here."""
