@@ -68,10 +68,12 @@ async def test_who_is_refused(server, way):
     await login(server)
     for username, password in (
         ("ann", "wrong"), ("nobody", "correct-horse"), ("*", "correct-horse"), ("ann)(uid=*", "correct-horse"),
-        (f"ann,{PEOPLE}", "correct-horse"), ("a*", "correct-horse"), ("ann\x00", "correct-horse"),
-        ("ann", "\u00ad"), ("ann", "x" * 5000), ("ann", "\ud800"), ('"', "x"), ("#", "x"), ("\\", "x"), (" ", "x"),
+        (f"ann,{PEOPLE}", "correct-horse"), ("a*", "correct-horse"), ("ann\ufe00", "correct-horse"),
+        ("ann", "\u00ad"), ("ann", "x" * 5000), ("ann", "\ud800"), ('"', "x"), ("#", "x"), ("\\", "x"),
     ):  # fmt: skip
         await refused(server, username, password)
+    await refused(server, "ann\x00", "correct-horse", "non-printable")
+    await refused(server, " ", "x", "empty or reserved")
     await refused(server, "ann", "", "password cannot be of zero length")
     await configure(server, deny_null_bind=False)
     await refused(server, "ann", "", "password cannot be of zero length")

@@ -64,10 +64,11 @@ async def test_policies_are_those_of_the_user_or_of_all_others(server):
 async def test_who_is_refused(server):
     await login(server, "zoë", "zoës")
     for username, password in (
-        ("ann", "wrong"), ("nobody", "x"), ("ann\x00", "correct-horse"), ("ann", "correct-horse\x00"),
+        ("ann", "wrong"), ("nobody", "x"), ("ann\ufe00", "correct-horse"), ("ann", "correct-horse\x00"),
         ("ann", "x" * 129), ("ann", "\ud800"), ("x" * 254, "x"),
     ):  # fmt: skip
         await refused(server, username, password)
+    await refused(server, "ann\x00", "correct-horse", "non-printable", InvalidRequest)
     await refused(server, "ann", "", "password cannot be empty", InvalidRequest)
     with pytest.raises(InvalidRequest, match="username cannot be empty"):
         await server.call("update", AT + "login", {"password": "x"}, token="")

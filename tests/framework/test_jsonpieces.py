@@ -141,15 +141,23 @@ def test_no_step_takes_long(kind, monkeypatch):
     monkeypatch.setattr(jsonpieces, "AT_ONCE", 64 << 10)
     monkeypatch.setattr(jsonpieces, "_WINDOW", 16 << 10)
     raw = large(18 * MB)[kind]
-    parsing = jsonpieces._Parsing(raw, reader(**DEFAULTS))
-    steps, took = parsing.steps(), []
-    going = True
-    with no_garbage_collection():
-        while going:
-            began = time.thread_time()
-            try:
-                going = next(steps, False)
-            except ValueError:
-                going = False
-            took.append(time.thread_time() - began)
+
+    def durations():
+        steps, took = jsonpieces._Parsing(raw, reader(**DEFAULTS)).steps(), []
+        going = True
+        with no_garbage_collection():
+            while going:
+                began = time.thread_time()
+                try:
+                    going = next(steps, False)
+                except ValueError:
+                    going = False
+                took.append(time.thread_time() - began)
+        return took
+
+    # In a virtual machine, CPU time includes stalls of the host. A step that is really slow is slow every time.
+    took = durations()
+    for _ in range(3):
+        if max(took) >= 0.025:
+            took = list(map(min, took, durations()))
     assert max(took) < 0.025

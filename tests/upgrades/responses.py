@@ -55,6 +55,8 @@ def result(request: str, answer: Answer) -> Result:
         return Result(request, answer.status, frozenset({"<body>"} if answer.body else ()), "")
     if isinstance(body, dict) and "request_id" in body and not any(map(body.get, _PAYLOAD)) and body.get("warnings"):
         body = None  # it only has warnings, so it becomes a 204 once their cause is fixed
+    if " sys/metrics" in request and isinstance(body, dict):
+        body = dict.fromkeys(body)  # the series in it depend on what has happened in the last few seconds
     return Result(request, answer.status, frozenset(_fields(body, "")), "")
 
 

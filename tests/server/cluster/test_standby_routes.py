@@ -31,6 +31,8 @@ from caveau.tests.server.sys.described import schema_of, wrong
 MORE: Mapping[str, Mapping[str, Any]] = {
     "sys/applied": {"objects": {"a": {"b": 1}}},
     "sys/auth/userpass/tune": {"description": "people"},
+    "sys/grants/entity/name/ann": {"grants": {"shop/db": "reader"}},
+    "sys/grants/group/name/admins": {"grants": {"shop/": "editor"}},
     "sys/mounts/later": {"type": "kv"},
     "sys/mounts/old/tune": {"description": "older"},
     "sys/namespaces/team": {},
@@ -64,9 +66,10 @@ RANDOM = re.compile(r"crl/rotate|datakey|encrypt|generate$|issue/|random|resign|
 """Each answer is different, or the active node changes something before it answers."""
 SAME_FOREVER = re.compile(
     r"sys/(activation-flags|decode-token|experiments|internal/ui/(feature-flags|\w+-messages)|plugins/|raw($|\[)|tools/"
-    r"|version-history|well-known)"
+    r"|version-history|well-known|grants/(generated-policies/)?\w+/id/)"
 )
-"""What does not depend on stored data, or shows only its folders."""
+"""What does not depend on stored data, or shows only its folders. The IDs of entities and groups are not known in
+advance, and their routes have the same handlers as those for names."""
 NO_KEYS = "sys/plugins/runtimes/catalog/"  # as in Vault
 NOT_ASKED = "sys/internal/specs/openapi"  # it takes long, and depends on the mounts alone
 
