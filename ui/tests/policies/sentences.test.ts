@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { rules } from "../../src/people/access";
 import { rulesIn } from "../../src/policies/rules";
 import { sentence } from "../../src/policies/sentences";
 import { Kv } from "../../src/secrets/kv";
@@ -34,7 +33,15 @@ test("each rule has a sentence", () => {
 });
 
 test("rules for mounts with versions say what happens to the secrets", () => {
-  expect(said(rules({ kv: home, path: "family/", level: "reader" }))).toEqual([
+  const text = `
+    path "home/data/family/*" { capabilities = ["read", "list"] }
+    path "home/metadata/family/*" { capabilities = ["read", "list"] }
+    path "home/detailed-metadata/family/*" { capabilities = ["read", "list"] }
+    path "home/metadata/" {
+      capabilities = ["list"]
+      list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"
+    }`;
+  expect(said(text)).toEqual([
     "May read everything below home/family/.",
     "May list and see the notes of everything below home/family/.",
     "May list everything below home/family/.",
