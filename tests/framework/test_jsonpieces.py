@@ -143,7 +143,8 @@ def test_no_step_takes_long(kind, monkeypatch):
     raw = large(18 * MB)[kind]
 
     def durations():
-        steps, took = jsonpieces._Parsing(raw, reader(**DEFAULTS)).steps(), []
+        parsing = jsonpieces._Parsing(raw, reader(**DEFAULTS))  # or the last step would also free the result
+        steps, took = parsing.steps(), []
         going = True
         with no_garbage_collection():
             while going:
