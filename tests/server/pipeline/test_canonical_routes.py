@@ -6,6 +6,7 @@ handler that normalizes a name itself, after the policies have seen it, fails th
 
 import json
 import re
+from contextvars import ContextVar
 
 import pytest
 from caveau.framework.errors import CaveauError, PermissionDenied
@@ -18,6 +19,7 @@ for device in plugins.installed("audit"):  # importing reads files, which no tes
     plugins.load("audit", device)
 
 NAME, DENIED = "probe", "denied"
+IN_REQUEST = ContextVar("in_request", default=False)
 SPELLINGS = (
     "PROBE", "Probe", "probe ", " probe", "probe/", "/probe", "probe//", "probe/ ", "probe /", "probe / ", "probe\t",
     "probe\n", "probe\x00", "probe\xa0", "probe\u200b", "ｐｒｏｂｅ", "próbe", "pro\u0301be", "./probe", "probe/.",
@@ -44,14 +46,15 @@ async def server():
 
 @pytest.fixture
 def touched(monkeypatch):
-    """The storage keys that have been read, listed or written."""
+    """The storage keys that requests have read, listed or written, without those of background tasks."""
     keys = set()
 
     def record(kind, method):
         original = getattr(kind, method)
 
         def recording(self, key="", *args, **kwargs):
-            keys.add(key)
+            if IN_REQUEST.get():
+                keys.add(key)
             return original(self, key, *args, **kwargs)
 
         monkeypatch.setattr(kind, method, recording)
@@ -77,10 +80,13 @@ async def deny(server, op, path):
 
 async def attempt(server, op, path, token=None):
     """Send a request, and return the data of its response. It is enough that the request gets as far as it can."""
+    before = IN_REQUEST.set(True)
     try:
         return (await server.call(op, path, {} if op in ("read", "list", "scan") else BODY, token)).data
     except CaveauError as error:
         return DENIED if isinstance(error, PermissionDenied) else None
+    finally:
+        IN_REQUEST.reset(before)
 
 
 @pytest.mark.advisory("HCSEC-2026-43", "CVE-2026-89322")
