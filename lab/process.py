@@ -21,11 +21,11 @@ import uvloop
 
 from ..framework.errors import StoreError
 from ..server.cluster.certificates import Authority, TlsContexts
-from ..storage.raft.disk import Directory, File
+from ..storage.raft.consensus.timeouts import Timeouts
 from ..storage.raft.driver import Driver
 from ..storage.raft.interface import MembershipRefused
-from ..storage.raft.timeouts import Timeouts
-from ..storage.raft.tls import ALPN, TlsTransport
+from ..storage.raft.log.disk import Directory, File
+from ..storage.raft.transport.tls import ALPN, TlsTransport
 from .node import Node
 from .parent import end_with_parent
 from .trace import Mapped, TraceFile, Watched

@@ -14,8 +14,8 @@ from typing import Any
 import msgpack
 
 from ..storage.raft.interface import Configuration, Server
-from ..storage.raft.messages import Message
-from ..storage.raft.transport import Receiver, Transport
+from ..storage.raft.transport.base import Receiver, Transport
+from ..storage.raft.transport.messages import Message
 from .experiments.witness import seen
 
 Record = Callable[[tuple[Any, ...]], object]

@@ -123,9 +123,9 @@ def _blocking_calls() -> BlockBuster:
         function.can_block_in("asyncpg/connect_utils.py", {"_parse_connect_arguments"})
         function.can_block_in("pymongo/pool_options.py", {"get_container_env_info"})  # looks for one file
         function.can_block_in("framework/adoption.py", {"adoption_of"})  # looks for a module, while it serves nobody
-        function.can_block_in("storage/raft/wal.py", {"flush"})  # by a disk that is quick
+        function.can_block_in("storage/raft/log/wal.py", {"flush"})  # by a disk that is quick
         function.can_block_in("server/audit/file.py", {"write_at_once"})  # likewise
-        function.can_block_in("storage/raft/recent.py", {"add"})  # by another thread, for an assignment
+        function.can_block_in("storage/raft/state_machine/overlay.py", {"add"})  # by another thread, for an assignment
         function.can_block_in("asyncio/runners.py", {"close"})  # by a thread that ends, when the loop serves nobody
     return found
 

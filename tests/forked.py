@@ -28,7 +28,7 @@ _FORKING.set_forkserver_preload([
     "caveau.server.http.listeners", "caveau.server.process.migration", "caveau.server.process.process",
     "caveau.server.sys.usage", "caveau.server.unsealed", "caveau.server.workers.team", "caveau.server.workers.worker",
     "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",
-    "caveau.storage.raft.tls",
+    "caveau.storage.raft.transport.tls",
 ])  # fmt: skip
 
 

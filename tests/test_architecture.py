@@ -29,7 +29,7 @@ PRIVATE_IN_PYTHON = {"_Hash", "_asdict", "_asyncio_future_blocking", "_current_f
 USERS_OF_PRIVATE_PARTS = {
     "aiohttp": "server/http/aiohttp_parser.py",
     "nacl": "engines/transit/sodium.py",
-    "pysyncobj": "storage/raft/rules.py",
+    "pysyncobj": "storage/raft/consensus/pysyncobj_adapter.py",
 }
 """The only module that uses undocumented parts of each library. It tries them: see ``framework/library_parts.py``."""
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ...framework.files import decoded
-from ...storage.raft.timeouts import Timeouts
+from ...storage.raft.consensus.timeouts import Timeouts
 from ...version import version
 from ..comparison import ENOUGH, METHOD, compare
 from ..prediction import quantile

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...storage.raft import messages
+from ...storage.raft.transport import messages
 from .run import Message
 
 _KEPT = {

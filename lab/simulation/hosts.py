@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from ...framework.errors import StoreError
+from ...storage.raft.consensus.timeouts import Timeouts
 from ...storage.raft.driver import Driver
-from ...storage.raft.durable import Durable
 from ...storage.raft.interface import Configuration, MembershipRefused
-from ...storage.raft.log import Log
+from ...storage.raft.log.raft_log import Log
+from ...storage.raft.log.wal import Wal
+from ...storage.raft.node_storage import Durable
 from ...storage.raft.recovery import recover
-from ...storage.raft.timeouts import Timeouts
-from ...storage.raft.wal import Wal
 from ...storage.raft.worker import Worker
 from ..node import Node
 from ..trace import Watched
@@ -27,7 +27,7 @@ from .machine import State
 from .wires import SimulatedTransport, Wires
 
 if TYPE_CHECKING:
-    from ...storage.raft.machine import SqliteMachine
+    from ...storage.raft.state_machine.sqlite import SqliteMachine
 
 _SEGMENT = 1 << 20
 _STARTS = 0.3  # seconds that a process needs before it can take part

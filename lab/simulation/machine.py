@@ -8,7 +8,7 @@ from typing import Any
 import msgpack
 
 from ...storage.raft.interface import Configuration
-from ...storage.raft.state import Step
+from ...storage.raft.state_machine.base import Step
 
 
 class State:

@@ -11,8 +11,8 @@ from itertools import permutations
 from math import inf
 
 from ...storage.raft.interface import Server
-from ...storage.raft.messages import Message, decode, encode
-from ...storage.raft.transport import Receiver
+from ...storage.raft.transport.base import Receiver
+from ...storage.raft.transport.messages import Message, decode, encode
 from ..line import UNANSWERED, Line
 from ..shape import Link, Pair
 from .loop import NOBODY

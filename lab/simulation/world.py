@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from functools import partial
 
-from ...storage.raft.timeouts import Timeouts
+from ...storage.raft.consensus.timeouts import Timeouts
 from ..cluster import Cluster
 from ..experiments.experiment import Experiment
 from ..experiments.perform import perform

@@ -23,7 +23,7 @@ from ...framework.metrics import Metrics
 from ...framework.stored_record import from_stored, to_stored
 from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, MembershipRefused, NotLeader, Server
-from ...storage.raft.tls import ALPN, give_up_unanswered, name_of
+from ...storage.raft.transport.tls import ALPN, give_up_unanswered, name_of
 from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
 from ..seal.unseal import SealCore
 from .admission import NODES, Admission, MemberRecord

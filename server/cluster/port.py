@@ -21,7 +21,7 @@ HELLO = "caveau-hello/1"
 """Nodes describe themselves."""
 OPEN = "caveau-open/1"
 """Nodes that have restarted ask for the root key. The port also speaks the log's own protocol, which is in
-``storage/raft/tls.py``."""
+``storage/raft/transport/tls.py``."""
 _HANDSHAKE = 5.0  # seconds
 _AGAIN = 1.0  # seconds until the next attempt, when there may be free file descriptors
 

@@ -9,10 +9,10 @@ from typing import Self
 from ...framework.errors import StoreError
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server
-from ...storage.raft.messages import Message
 from ...storage.raft.store import RaftStore
-from ...storage.raft.tls import ALPN, TlsTransport
-from ...storage.raft.transport import Receiver, Transport
+from ...storage.raft.transport.base import Receiver, Transport
+from ...storage.raft.transport.messages import Message
+from ...storage.raft.transport.tls import ALPN, TlsTransport
 from ...storage.table import FILE
 from ..seal.root_key import BEFORE_UNSEALING
 from .certificates import TlsContexts

@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from .consensus.raft import Raft
 from .interface import MembershipRefused
-from .messages import Message
-from .raft import Raft
+from .transport.messages import Message
 
 _PATIENCE = 5.0  # seconds
 _LOOK = 0.01

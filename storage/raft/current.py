@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import partial
 
 from ...framework.errors import StoreError
+from .consensus.raft import Raft
 from .interface import NotLeader
-from .raft import Raft
 
 PATIENCE = 5.0
 """How many seconds a current read waits for a leader."""

@@ -20,24 +20,26 @@ from ...framework.errors import StoreError
 from ...framework.storage import Batch
 from ...framework.tasks import SharedFuture
 from ..table import explain
-from . import current, membership, restoring
-from .batches import Batches, settle
-from .disk import Directory, Disk, may_pass
-from .durable import Durable
-from .election import Diverged
+from . import current
+from . import restore as restoring
+from .consensus import membership
+from .consensus.election import Diverged
+from .consensus.membership import Change
+from .consensus.proposals import Proposal
+from .consensus.raft import Raft, Removed
+from .consensus.timeouts import Timeouts, now
 from .fanout import Fanout
+from .group_commit import Batches, settle
 from .interface import CommitTrace, Configuration, Listener, MembershipRefused, NotLeader, Server, Status
-from .log import Log
-from .membership import Change
-from .proposals import Proposal
-from .raft import Raft, Removed
-from .recent import Recent
+from .log.disk import Directory, Disk, may_pass
+from .log.raft_log import Log
+from .log.wal import SEGMENT
+from .node_loop import Rounds
+from .node_storage import Durable
 from .recovery import BEGINNING
-from .rounds import Rounds
+from .state_machine.overlay import Recent
 from .status import status
-from .timeouts import Timeouts, now
-from .transport import Alone, Transport
-from .wal import SEGMENT
+from .transport.base import Alone, Transport
 
 _log = logging.getLogger(__name__)
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Collection
 
 from .interface import Configuration, Listener, Server
-from .transport import Transport
+from .transport.base import Transport
 
 
 class Fanout:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ...framework.errors import StoreError
-from .log import Log
-from .state import Machine
-from .wal import Wal
+from .log.raft_log import Log
+from .log.wal import Wal
+from .state_machine.base import Machine
 
 REMOVED = "removed"
 """A file in the directory of a node that was removed from its cluster."""

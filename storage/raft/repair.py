@@ -8,13 +8,13 @@ from pathlib import Path
 
 from ...framework.errors import StoreError
 from ...framework.records import dataclass
-from .disk import Directory
 from .interface import Configuration, Server
-from .log import Log
-from .machine import SqliteMachine
+from .log.disk import Directory
+from .log.raft_log import Log
+from .log.wal import Wal
 from .recovery import REMOVED, recover
-from .state import steps
-from .wal import Wal
+from .state_machine.base import steps
+from .state_machine.sqlite import SqliteMachine
 
 
 @dataclass(frozen=True, slots=True)

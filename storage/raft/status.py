@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from .consensus.raft import Raft
 from .interface import Peer, Status
-from .raft import Raft
 
 
 def status(raft: Raft, failure: str, *, removed: bool) -> Status:

@@ -47,7 +47,7 @@ def test_a_server_does_not_start_with_an_aiohttp_of_which_a_part_has_changed(cha
 
 def test_a_node_does_not_start_with_a_pysyncobj_of_which_a_part_has_changed():
     change = "import pysyncobj as p; p.SyncObj._SyncObj__updateClusterConfiguration = lambda *_: None"
-    command = [sys.executable, "-c", f"{change}\nimport caveau.storage.raft.rules"]
+    command = [sys.executable, "-c", f"{change}\nimport caveau.storage.raft.consensus.pysyncobj_adapter"]
     done = subprocess.run(command, capture_output=True, text=True)
     assert "CaveauError: pysyncobj 0.3." in done.stderr
     assert "pip install 'pysyncobj<0.4,>=0.3.17'" in done.stderr

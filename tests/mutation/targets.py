@@ -32,8 +32,8 @@ TARGETS = {
         _files("server/seal", "test_init test_rekey test_generate_root test_attempts test_pgp"),
     ),
     "raft": Target(
-        _files("storage/raft", "election rules replication"),
-        _files("storage/raft", "test_raft test_election test_replication test_rules"),
+        _files("storage/raft/consensus", "election pysyncobj_adapter replication"),
+        _files("storage/raft/consensus", "test_raft test_election test_replication test_pysyncobj_adapter"),
     ),
     "tokens": Target(
         _files("server/tokens", "entry tokens token_trees accessors"),

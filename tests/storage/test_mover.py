@@ -12,10 +12,10 @@ from threading import Thread
 from typing import Any
 
 import pytest
-from caveau.storage.raft import commands
-from caveau.storage.raft.machine import SqliteMachine
-from caveau.storage.raft.state import steps
-from caveau.storage.raft.wal import Entry
+from caveau.storage.raft.log import commands
+from caveau.storage.raft.log.wal import Entry
+from caveau.storage.raft.state_machine.base import steps
+from caveau.storage.raft.state_machine.sqlite import SqliteMachine
 from caveau.storage.sqlite import SqliteStore
 
 

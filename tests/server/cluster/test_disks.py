@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from caveau.storage.raft.segment import Kind, Reader, Record, encode
+from caveau.storage.raft.log.segment import Kind, Reader, Record, encode
 from caveau.tests.waiting import until
 
 from ...peers import CAVEAU, free_port

@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from caveau.storage.raft.disk import Directory, Disk
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import Configuration, Server
-from caveau.storage.raft.tls import TlsTransport
+from caveau.storage.raft.log.disk import Directory, Disk
+from caveau.storage.raft.transport.tls import TlsTransport
 from caveau.tests.peers import free_port
 
 from .certificates import Authority

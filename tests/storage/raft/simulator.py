@@ -16,14 +16,16 @@ from caveau.framework.errors import StoreError
 from caveau.framework.storage import Batch
 from caveau.lab.simulation.disk import SimulatedDisk
 from caveau.lab.simulation.machine import State
-from caveau.storage.raft import commands, membership, messages, raft, replication
+from caveau.storage.raft.consensus import membership, raft, replication
+from caveau.storage.raft.consensus.proposals import Proposal
+from caveau.storage.raft.consensus.raft import Raft, Removed
+from caveau.storage.raft.consensus.timeouts import Timeouts
 from caveau.storage.raft.interface import Configuration, Server
-from caveau.storage.raft.proposals import Proposal
-from caveau.storage.raft.raft import Raft, Removed
+from caveau.storage.raft.log import commands
+from caveau.storage.raft.log.wal import Wal
 from caveau.storage.raft.recovery import recover
-from caveau.storage.raft.state import Step
-from caveau.storage.raft.timeouts import Timeouts
-from caveau.storage.raft.wal import Wal
+from caveau.storage.raft.state_machine.base import Step
+from caveau.storage.raft.transport import messages
 
 _steps = raft.steps
 KEYS = 20

@@ -101,7 +101,7 @@ async def test_closing_hands_over(tmp_path: Path) -> None:
 async def test_a_node_that_was_away_too_long_gets_the_whole_state(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.storage.raft.compaction.TAIL_BYTES", 1 << 20)
+    monkeypatch.setattr("caveau.storage.raft.consensus.compaction.TAIL_BYTES", 1 << 20)
     async with cluster(tmp_path, "a", "b", "c", patient=True) as three:
         await three.crash("c")
         leader = await three.leader()

@@ -16,13 +16,13 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import OutcomeUnknown, StoreError
-from caveau.storage.raft import rounds
-from caveau.storage.raft.disk import Directory, File, Handle
+from caveau.storage.raft import node_loop as rounds
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Overloaded, Role, Server
-from caveau.storage.raft.machine import SqliteMachine
+from caveau.storage.raft.log.disk import Directory, File, Handle
 from caveau.storage.raft.repair import inspect
-from caveau.storage.raft.state import Step
+from caveau.storage.raft.state_machine.base import Step
+from caveau.storage.raft.state_machine.sqlite import SqliteMachine
 from caveau.storage.raft.store import RaftStore
 from caveau.storage.table import Table
 
@@ -215,7 +215,7 @@ async def test_who_no_longer_waits_for_an_entry_is_forgotten(tmp_path: Path) -> 
 
 
 async def test_what_waits_for_a_majority_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.batches._MOST_BYTES", 1 << 20)
+    monkeypatch.setattr("caveau.storage.raft.group_commit._MOST_BYTES", 1 << 20)
     async with cluster(tmp_path, "a", "b", "c") as three:
         leader = three.nodes["a"]
         await leader.propose({"k": b"v"})
@@ -239,7 +239,7 @@ async def test_what_waits_for_a_majority_is_bounded(tmp_path: Path, monkeypatch:
 
 
 async def test_so_is_how_many_wait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.batches._MOST", 3)
+    monkeypatch.setattr("caveau.storage.raft.group_commit._MOST", 3)
     async with opened(tmp_path) as node:
         waits = [node.propose({"k": b""}) for _ in range(3)]
         with pytest.raises(Overloaded, match="3 writes"):
@@ -316,7 +316,7 @@ async def test_a_state_that_is_gone_is_led_up_again_by_the_log(tmp_path: Path) -
 
 @pytest.mark.slow
 async def test_the_log_stays_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.compaction.TAIL_BYTES", 1 << 20)
+    monkeypatch.setattr("caveau.storage.raft.consensus.compaction.TAIL_BYTES", 1 << 20)
     async with opened(tmp_path) as node:
         for i in range(100):
             await node.propose({f"k{i % 7}": bytes(1 << 20)})

@@ -23,7 +23,7 @@ import asyncio, os, ssl, sys
 from pathlib import Path
 from caveau.framework.errors import StoreError
 from caveau.storage.raft.driver import Driver
-from caveau.storage.raft.tls import TlsTransport
+from caveau.storage.raft.transport.tls import TlsTransport
 
 def context(side, folder, name):
     made = ssl.SSLContext(side)

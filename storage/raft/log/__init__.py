@@ -1,0 +1,1 @@
+"""The Raft log, in memory and in a write-ahead log on disk."""

@@ -1,0 +1,140 @@
+"""The file operations of the write-ahead log, as an interface. Tests can simulate a power failure between any two of
+them."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import sqlite3
+from pathlib import Path
+from typing import Protocol
+
+from ....framework.errors import StoreError
+from ....framework.files import sync, sync_data
+
+_ZEROS = bytes(1 << 20)
+_NO_ROOM = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS}
+_NO_ROOM_FOR_SQLITE = {
+    sqlite3.SQLITE_FULL, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_SHMSIZE,
+}  # fmt: skip
+
+
+def may_pass(error: BaseException | None) -> bool:
+    """Whether an operation failed only because the disk is full or read-only. This can change, and the data on the disk
+    is intact. Any other error means that the disk cannot be trusted."""
+    while error is not None:
+        if isinstance(error, OSError):
+            return error.errno in _NO_ROOM
+        if isinstance(error, sqlite3.Error):
+            code = getattr(error, "sqlite_errorcode", 0)
+            return code in _NO_ROOM_FOR_SQLITE or code & 0xFF == sqlite3.SQLITE_READONLY
+        error = error.__cause__
+    return False
+
+
+class File(Protocol):
+    """A file of fixed size. Everything written before the last ``sync`` is durable."""
+
+    @property
+    def size(self) -> int: ...
+
+    def write(self, data: bytes, offset: int) -> None: ...
+
+    def sync(self) -> None: ...
+
+    def close(self) -> None: ...
+
+
+class Disk(Protocol):
+    """A directory. Its names are durable after ``sync``. All methods may raise OSError."""
+
+    def names(self) -> list[str]: ...
+
+    def read(self, name: str) -> bytes: ...
+
+    def open(self, name: str) -> File: ...
+
+    def create(self, name: str, size: int) -> File:
+        """Create a file of zeros. They are really written, so that later syncs never have to change the file's
+        extents."""
+        ...
+
+    def rename(self, old: str, new: str) -> None: ...
+
+    def remove(self, name: str) -> None: ...
+
+    def sync(self) -> None: ...
+
+    def close(self) -> None: ...
+
+
+class Handle:
+    """A ``File`` in the file system."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self.size = os.fstat(descriptor).st_size
+
+    def write(self, data: bytes, offset: int) -> None:
+        view = memoryview(data)
+        while view:
+            written = os.pwrite(self._descriptor, view, offset)
+            view = view[written:]
+            offset += written
+
+    def sync(self) -> None:
+        sync_data(self._descriptor)
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+
+class Directory:
+    """A ``Disk``: a directory that is created if necessary. While it is open, only this process can use it."""
+
+    def __init__(self, path: Path) -> None:
+        """Raises StoreError if another process is using it, and OSError."""
+        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._path = path
+        self._descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            os.close(self._descriptor)
+            raise StoreError(f"{path} is in use by another process: stop that one first") from None
+
+    def names(self) -> list[str]:
+        return os.listdir(self._path)
+
+    def read(self, name: str) -> bytes:
+        return (self._path / name).read_bytes()
+
+    def open(self, name: str) -> Handle:
+        return Handle(os.open(name, os.O_RDWR | os.O_CLOEXEC, dir_fd=self._descriptor))
+
+    def create(self, name: str, size: int) -> Handle:
+        flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
+        file = Handle(os.open(name, flags, 0o600, dir_fd=self._descriptor))
+        try:
+            for offset in range(0, size, len(_ZEROS)):
+                file.write(_ZEROS[: size - offset], offset)
+            file.sync()
+        except BaseException:
+            file.close()
+            self.remove(name)  # an incomplete file would take up space that is already scarce
+            raise
+        file.size = size
+        return file
+
+    def rename(self, old: str, new: str) -> None:
+        os.rename(old, new, src_dir_fd=self._descriptor, dst_dir_fd=self._descriptor)
+
+    def remove(self, name: str) -> None:
+        os.unlink(name, dir_fd=self._descriptor)
+
+    def sync(self) -> None:
+        sync(self._descriptor)
+
+    def close(self) -> None:
+        os.close(self._descriptor)
