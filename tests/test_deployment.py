@@ -82,14 +82,14 @@ def test_a_server_is_healthy_if_it_answers(dockerfile, monkeypatch):
 
 def test_the_build_sees_all_it_needs_and_no_more():
     allowed = {line[1:] for line in (ROOT / ".dockerignore").read_text().splitlines() if line.startswith("!")}
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    folders = {name.split(".")[1] for name in project["tool"]["setuptools"]["packages"] if "." in name}
+    folders = {file.parent.name for file in ROOT.glob("*/__init__.py")} - {"tests", "benchmarks"}
     files = {
         "__init__.py",
         "__main__.py",
         "version.py",
         "py.typed",
         "pyproject.toml",
+        "setup.py",
         "requirements-runtime.lock",
         "README.md",
         "LICENSE",

@@ -28,7 +28,7 @@ RUNTIME = [
     *PROJECT["project"]["dependencies"],
     *(each for name in {"aws", "pgp", "ldap", "radius", *SEALS} for each in EXTRAS[name]),
 ]
-NOT_SHIPPED = {"tests", "benchmarks", "build", "dist"}
+SHIPPED = "framework", "clouds", "storage", "engines", "auth", "plugins", "server", "cli", "agent", "lab", "testing"
 LOCKS = "requirements-server.lock", "requirements-runtime.lock", "requirements.lock"
 NAME = re.compile(r"[A-Za-z0-9._-]+")
 
@@ -49,22 +49,8 @@ def isolated(code: str) -> str:
     return run.stdout.strip()
 
 
-def test_the_listed_packages_are_the_folders_with_code():
-    folders = [each for each in ROOT.iterdir() if each.name[0] != "." and each.name not in NOT_SHIPPED]
-    found = {
-        ".".join(("caveau", *file.parent.relative_to(ROOT).parts))
-        for folder in folders
-        for file in folder.rglob("__init__.py")
-    }
-    assert set(PROJECT["tool"]["setuptools"]["packages"]) == found | {"caveau"}
-
-
 def test_every_folder_with_modules_is_a_package():
-    for module in (
-        file
-        for package in ("framework", "clouds", "storage", "engines", "auth", "plugins", "server", "cli", "agent", "lab")
-        for file in (ROOT / package).rglob("*.py")
-    ):
+    for module in (file for package in SHIPPED for file in (ROOT / package).rglob("*.py")):
         assert (module.parent / "__init__.py").exists(), f"{module} is in a folder that no wheel would hold"
 
 
@@ -224,11 +210,9 @@ def test_the_wheel_has_the_packages_and_nothing_else(release):
             "lab/timeline/page.html", "lab/timeline/page.js", "server/mounts/operation_answers.txt",
             "server/mounts/operation_names.txt", "systemd/caveau.service"]  # fmt: skip
     data += [str(file.relative_to(ROOT)) for file in ROOT.glob("server/ui/static/*")]
-    expected = {f"caveau/{name}" for name in data} | {
-        str("caveau" / file.relative_to(ROOT))
-        for package in PROJECT["tool"]["setuptools"]["packages"]
-        for file in ROOT.joinpath(*package.split(".")[1:]).glob("*.py")
-    }
+    modules = ["__init__.py", "__main__.py", "version.py"]
+    modules += [file.relative_to(ROOT) for package in SHIPPED for file in (ROOT / package).rglob("*.py")]
+    expected = {f"caveau/{name}" for name in data + modules}
     assert shipped == expected
     assert any(name.endswith("licenses/LICENSE") for name in names)
 
