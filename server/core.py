@@ -155,7 +155,7 @@ class Core:
         """Called with the namespaces when this server becomes active or a standby; with None before it is sealed."""
         if raft is not None:
             raft.attach(self.seal, self.metrics, self._record_opening)
-        self.snapshots = ServerSnapshots(self, self.seal)
+        self.snapshots = ServerSnapshots(self, self.seal, lambda: self.role.leads)
         self.schedules = Schedules(self.snapshots, self.seal, self.metrics)
         self._requests = self.metrics.timing("core.handle_request")
         self._logins = self.metrics.timing("core.handle_login_request")
@@ -164,9 +164,18 @@ class Core:
         self.sealed_api = SealedApi(self)
         self._maintenance: asyncio.Task[None] | None = None
         if (engine := getattr(physical, "engine", None)) is not None and role is Role:  # several nodes share this store
+            from .cluster.following import Following
             from .cluster.leadership import Leadership
 
-            self.role: Role = Leadership(self, engine)
+            self.role: Role = Leadership(
+                self,
+                engine,
+                Following(self, self.seal, self.audit),
+                seal=self.seal,
+                audit=self.audit,
+                setup_failures=self.metrics.timing("core.leadership_setup_failed"),
+                standby_reads=not config.disable_standby_reads,
+            )
             if raft is not None:
                 self.role.join(raft)
         else:

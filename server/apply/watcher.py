@@ -7,11 +7,11 @@ import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError
-from ...framework.metrics import value
+from ...framework.metrics import Metrics, value
 from ..config import ApplyConfig
 from . import checkout
 from .api import Refused
@@ -25,7 +25,11 @@ from .status import FolderStatus, Kept
 from .tree import Tree
 
 if TYPE_CHECKING:
-    from ..core import Core
+    from ...framework import Response
+    from ...framework.clock import Clock
+    from ..namespaces.namespaces import Namespaces
+    from ..namespaces.tenant import Tenant
+    from ..requests.request import Incoming
 
 _log = logging.getLogger("caveau.server.apply")
 
@@ -38,23 +42,30 @@ Seen = tuple[tuple[str, int, int, int], ...]
 """The files of a folder: path, inode, size and time of the last change."""
 
 
+class _Server(Protocol):
+    namespaces: Namespaces | None  # replaced when the node's role changes; None while sealed
+
+    def unsealed(self) -> Tenant: ...
+
+    async def handle(self, incoming: Incoming) -> Response: ...
+
+
 class Watcher:
     """Compares the server with the folder when its files change, and regularly. Only the active node does so."""
 
-    def __init__(self, core: Core, config: ApplyConfig) -> None:
-        self._core = core
+    def __init__(self, server: _Server, config: ApplyConfig, clock: Clock, metrics: Metrics) -> None:
+        self._server, self._clock = server, clock
         self._config = config
         self._path = Path(config.path)
         self._mends = config.mode == "mend"
         self._last: tuple[Seen, tuple[int, ...]] | None = None
         self._applied: Seen | None = None
-        self._missing = Missing(core.clock, config)
+        self._missing = Missing(clock, config)
         self._due = 0.0
         namespace = config.namespace.strip("/")
         self.status = FolderStatus(path=config.path, mode=config.mode, namespace=f"{namespace}/" if namespace else "")
-        core.watched_folders.append(self.status)
         labels = {"folder": config.path}
-        core.metrics.gauges(f"apply {config.path}", lambda: (
+        metrics.gauges(f"apply {config.path}", lambda: (
             value("apply.changes", self.status.differences, **labels),
             value("apply.problems", len(self.status.problems), **labels),
             value("apply.last_checked", self.status.checked, **labels),
@@ -67,20 +78,20 @@ class Watcher:
                 await self.look()
             except Exception:  # the files of tomorrow must still be applied
                 _log.exception("unexpected error while applying %s", self._config.path)
-                self._due = self._core.clock.time() + self._config.interval
+                self._due = self._clock.time() + self._config.interval
             await asyncio.sleep(_PAUSE)
 
     async def look(self) -> None:
         """Compare the server with the files if they have changed, or if it is time to."""
-        namespaces = self._core.namespaces
+        namespaces = self._server.namespaces
         if namespaces is None or not namespaces.active:
             self._last = self._applied = None
             self.status.state = "waiting"
             return
         seen, head = await asyncio.to_thread(lambda: (_seen(self._path), checkout.head(self._path)))
         settled, self._last = (seen, head) == self._last, (seen, head)  # a checkout may be under way
-        if settled and (seen != self._applied or self._core.clock.time() >= self._due):
-            self._due = self._core.clock.time() + self._config.interval
+        if settled and (seen != self._applied or self._clock.time() >= self._due):
+            self._due = self._clock.time() + self._config.interval
             await self._compare(seen)
 
     async def _compare(self, seen: Seen) -> None:
@@ -88,11 +99,11 @@ class Watcher:
         self._applied = seen
         made: list[Change] = []
         try:
-            token = await self._core.unsealed().own_token("apply", _TOKEN_SECONDS)
+            token = await self._server.unsealed().own_token("apply", _TOKEN_SECONDS)
             folder = await asyncio.to_thread(read_files, self._config)
             if not folder.entries:
                 raise FolderError("no file describes anything. Is the folder mounted?")
-            api = OwnApi(self._core.handle, token, self.status.namespace)
+            api = OwnApi(self._server.handle, token, self.status.namespace)
             applier = await asyncio.to_thread(Applier, api, folder, made.append)  # it sorts all objects
             found = await applier.plan()
             doubt = await asyncio.to_thread(checkout.unfinished, self._path)
@@ -102,13 +113,13 @@ class Watcher:
             if self._mends:
                 deletions = [each for each in found.changes if each.action == "delete"]
                 found.changes = [each for each in found.changes if each.action != "delete"]
-                found.changes += await self._missing.due(self._core.unsealed().store, deletions, doubt)
+                found.changes += await self._missing.due(self._server.unsealed().store, deletions, doubt)
                 found.problems += await applier.apply(found)
                 found.changes = made
             self._note(found, tuple(map(str, found.problems)), by_hand=by_hand)
         except (FolderError, Refused, CaveauError) as error:
             with suppress(CaveauError):  # such as a server that is sealed now
-                await self._missing.due(self._core.unsealed().store, ())
+                await self._missing.due(self._server.unsealed().store, ())
             self._note(Plan(made, [], self.status.unchanged), (str(error),), by_hand=by_hand)
         self._due = min([self._due, *(each.until for each in self.status.kept if each.until)])
 
@@ -123,7 +134,7 @@ class Watcher:
         fails_newly = bool(problems) and problems != status.problems
         status.state = "failing" if problems else "different" if different or kept else "same"
         status.kept = kept
-        status.checked, status.unchanged, status.problems = self._core.clock.time(), found.unchanged, problems
+        status.checked, status.unchanged, status.problems = self._clock.time(), found.unchanged, problems
         if is_new:
             status.changed, status.by_hand = status.checked, by_hand
             self._tell("drift" if by_hand or different else "change", found.changes)
@@ -152,8 +163,8 @@ class Watcher:
         self._send(kind, {"changes": str(len(changes)), "names": names, "modified": str(self._mends).lower()})
 
     def _send(self, kind: str, details: Mapping[str, str]) -> None:
-        if self._core.namespaces is not None:
-            self._core.namespaces.events.applied(self.status.namespace, kind, {"folder": self.status.path, **details})
+        if self._server.namespaces is not None:
+            self._server.namespaces.events.applied(self.status.namespace, kind, {"folder": self.status.path, **details})
 
 
 def _names(objects: Sequence[Change | Kept]) -> str:

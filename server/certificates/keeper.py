@@ -8,20 +8,21 @@ import logging
 import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Protocol
 
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from ...framework.certificates import key_pem, new_key
-from ...framework.clock import rfc3339
+from ...framework.clock import Clock, rfc3339
 from ...framework.errors import CaveauError
 from ...framework.http_client import HttpClient
 from ...framework.tasks import wait_at_most
 from ...framework.trust import certificates, client_context
 from ..config import ConfigError, ListenerConfig
 from ..config.acme import is_remote
-from ..core import Core
 from ..http.listeners import Listener
+from ..namespaces.tenant import Tenant
 from . import mount
 from .pair import Pair, write
 
@@ -32,12 +33,17 @@ _LOOK = 3600.0  # seconds between checks of the file, which may have been replac
 _LOOK_LOCAL = 60.0  # and of the mount, which may have revoked the certificate or replaced its issuer
 
 
+class _Server(Protocol):
+    clock: Clock
+    tenant: Tenant | None  # of the root namespace; replaced when the node's role changes, and None while sealed
+
+
 class Keeper:
     """Renews the certificate of one listener. ``renewed`` is called after each change of the certificate. ``turn`` is
     held while a certificate is requested, because all listeners need the same port for http-01."""
 
-    def __init__(self, core: Core, listener: Listener, renewed: Callable[[], None], turn: asyncio.Lock) -> None:
-        self._core, self._listener, self._renewed, self._turn = core, listener, renewed, turn
+    def __init__(self, server: _Server, listener: Listener, renewed: Callable[[], None], turn: asyncio.Lock) -> None:
+        self._server, self._listener, self._renewed, self._turn = server, listener, renewed, turn
         self._pause = _SOON
         self._told = self._missing = ""
         self._reloaded = asyncio.Event()
@@ -60,15 +66,15 @@ class Keeper:
         if not config.tls_acme_domains:  # after a reload, the certificate comes from the user
             return _LOOK
         pair = await asyncio.to_thread(Pair.read, config.tls_cert_file)
-        remote, tenant, directory = is_remote(config), self._core.tenant, config.tls_acme_ca_directory
+        remote, tenant, directory = is_remote(config), self._server.tenant, config.tls_acme_ca_directory
         names = config.tls_acme_domains if remote else await mount.possible(tenant, directory, config.tls_acme_domains)
         self._tell_missing(", ".join(each for each in config.tls_acme_domains if each not in names), directory)
-        due = 0.0 if pair is None else pair.renewal(names, directory) - self._core.clock.time()
+        due = 0.0 if pair is None else pair.renewal(names, directory) - self._server.clock.time()
         try:
             if pair is not None and due > 0 and (remote or not await mount.is_refused(tenant, directory, pair)):
                 return min(due, _LOOK if remote else _LOOK_LOCAL)
             async with self._turn:
-                pair = await _obtain(self._core, self._listener, names)
+                pair = await _obtain(self._server.tenant, self._listener, names)
             await asyncio.to_thread(write, config.tls_cert_file, pair.pem)
             await self._listener.reload()
         except (CaveauError, ConfigError, OSError) as error:
@@ -77,7 +83,7 @@ class Keeper:
             _log.exception("unexpected error while getting a certificate for %s", self._listener.url)
             return self._failed(error)
         self._renewed()
-        if pair.renewal(names, directory) <= self._core.clock.time():  # ACME servers limit how many they issue
+        if pair.renewal(names, directory) <= self._server.clock.time():  # ACME servers limit how many they issue
             return self._failed(ConfigError("the one it got lacks a name of tls_acme_domains, or this clock is wrong"))
         self._pause, self._told = _SOON, ""
         ends = rfc3339(pair.certificate.not_valid_after_utc.timestamp())
@@ -101,11 +107,11 @@ class Keeper:
         return pause
 
 
-async def _obtain(core: Core, listener: Listener, names: Sequence[str]) -> Pair:
+async def _obtain(tenant: Tenant | None, listener: Listener, names: Sequence[str]) -> Pair:
     """Get a new certificate. ACME servers are asked for all configured names. Raises CaveauError and OSError."""
     config = listener.config
     if not is_remote(config):
-        return await mount.obtain(core.tenant, config.tls_acme_ca_directory, names)
+        return await mount.obtain(tenant, config.tls_acme_ca_directory, names)
     from .challenges import Challenges
     from .client import Client
 

@@ -10,20 +10,21 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Protocol
 from weakref import WeakSet
 
 from ...framework.errors import NotActive, StoredByNewer, StoreError, Unavailable
 from ...storage.barrier import KEYRING, ROOT, WrongRootKey
 from ..audit.devices import HEADERS
 from ..mounts.layout import NAMESPACES
-from ..settings import place_of
+from ..settings import Setting, place_of
 from ..tokens.token_trees import DISABLED, ENDING
 
 if TYPE_CHECKING:
     from ...storage.store import Store
-    from ..core import Core
+    from ..audit import Broker
     from ..namespaces.namespaces import Namespaces
+    from ..seal.unseal import SealCore
 
 _log = logging.getLogger(__name__)
 _PATIENCE = 5.0  # seconds that a request waits
@@ -32,24 +33,29 @@ _ALL = "*"
 _Load = Callable[["Namespaces"], Awaitable[None]]
 
 
-_OBJECTS: Final[Mapping[tuple[str, ...], _Load]] = {
-    (KEYRING, ROOT): lambda namespaces: namespaces.barrier.reload(),
-    (place_of(NAMESPACES),): lambda namespaces: namespaces.follow(),
-    (place_of(HEADERS),): lambda namespaces: namespaces.core.audit.follow(namespaces.root),
-    (ENDING, DISABLED): lambda namespaces: namespaces.tokens.trees.follow(namespaces.store),
-}
-"""How objects are reloaded, by the places of the entries from which they are built. Later ones can need earlier ones.
-Settings are not among them: see ``Setting``. Mounts are reloaded for each namespace."""
+class _Server(Protocol):
+    settings: tuple[Setting[Any], ...]  # their values are attributes of this object
+    namespaces: Namespaces | None  # replaced by ``serve``; None while sealed
+
+    async def serve(self, *, active: bool) -> None: ...
 
 
 class Following:
     """The updater of a node: it tells the stores which keys changed, and reloads the objects built from them."""
 
-    def __init__(self, core: Core) -> None:
-        self._core = core
+    def __init__(self, server: _Server, seal: SealCore, audit: Broker) -> None:
+        self._server, self._seal = server, seal
+        # How objects are reloaded, by the places of the entries from which they are built. Later ones can need earlier
+        # ones. Settings are not among them: see ``Setting``. Mounts are reloaded for each namespace.
+        self._loaders: Mapping[tuple[str, ...], _Load] = {
+            (KEYRING, ROOT): lambda namespaces: namespaces.barrier.reload(),
+            (place_of(NAMESPACES),): lambda namespaces: namespaces.follow(),
+            (place_of(HEADERS),): lambda namespaces: audit.follow(namespaces.root),
+            (ENDING, DISABLED): lambda namespaces: namespaces.tokens.trees.follow(namespaces.store),
+        }
         self._stores: WeakSet[Store] = WeakSet()
-        self._places = {place for places in _OBJECTS for place in places}
-        self._places |= {place for setting in core.settings for place in setting.places}
+        self._places = {place for places in self._loaders for place in places}
+        self._places |= {place for setting in server.settings for place in setting.places}
         self._due: set[str] = set()  # places, ids of namespaces whose mounts have changed, or _ALL
         self._task: asyncio.Task[None] | None = None
         self.outdated = False  # whether something was stored that only newer nodes can load
@@ -89,16 +95,16 @@ class Following:
     async def _take_up(self) -> None:
         try:
             while self._due:
-                async with self._core.seal.lock:
+                async with self._seal.lock:
                     parts, self._due = self._due, set()
-                    if (namespaces := self._core.namespaces) is None or namespaces.active:
-                        return  # ``core.serve`` will load everything
+                    if (namespaces := self._server.namespaces) is None or namespaces.active:
+                        return  # ``serve`` will load everything
                     try:
                         await self._read(parts)
                         self.outdated = False
                         continue
                     except WrongRootKey:
-                        await self._core.seal.outdated()
+                        await self._seal.outdated()
                         return
                     except StoredByNewer as error:
                         _log.error("the active node answers the requests to this one: %s", error)
@@ -118,17 +124,17 @@ class Following:
             self._task = None
 
     async def _read(self, parts: set[str]) -> None:
-        core, namespaces = self._core, self._core.namespaces
+        server, namespaces = self._server, self._server.namespaces
         assert namespaces is not None
         if _ALL in parts:
-            await core.serve(active=False)
+            await server.serve(active=False)
             return
-        for places, load in _OBJECTS.items():
+        for places, load in self._loaders.items():
             if not parts.isdisjoint(places):
                 await load(namespaces)
-        for setting in core.settings:
+        for setting in server.settings:
             if not setting.places.isdisjoint(parts):
-                await setting.load(core, namespaces.store)
+                await setting.load(server, namespaces.store)
         for namespace in parts - self._places:
             await namespaces.follow_mounts(namespace)
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from time import perf_counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from ...framework import Response
 from ...framework.errors import (
@@ -32,17 +32,19 @@ from ...storage.raft.interface import Configuration, MembershipRefused, Server
 from ..http.replication_state import Index
 from .answering_node import READS, can_any_node_answer
 from .consistency import Consistency
-from .following import Following
-from .role import Role
+from .role import LocalServer, Role
 
 if TYPE_CHECKING:
+    from ...framework.metrics import Timing
     from ...storage.raft.driver import Driver
     from ...storage.store import Store
-    from ..core import Core
+    from ..audit import Broker
     from ..http.http_request import HttpRequest
     from ..namespaces.namespaces import Namespaces
     from ..requests.request import Incoming
+    from ..seal.unseal import SealCore
     from .cluster import Cluster
+    from .following import Following
     from .request_forwarder import RequestForwarder
 
 _log = logging.getLogger(__name__)
@@ -64,20 +66,44 @@ class _Way(Enum):
     FORWARD = auto()  # let the active node answer
 
 
+class _Server(LocalServer, Protocol):
+    namespaces: Namespaces | None  # replaced by ``serve``; None while sealed
+
+    @property
+    def cluster(self) -> Mapping[str, str]: ...
+
+    def is_about_this_node(self, incoming: Incoming) -> bool: ...
+
+    def is_public_status(self, incoming: Incoming) -> bool: ...
+
+
 class Leadership(Role):
     """The role of this node. The Raft log calls the methods of its ``Listener`` interface when the leader changes."""
 
     forwards = True
+    _server: _Server
 
-    def __init__(self, core: Core, engine: Driver) -> None:
-        super().__init__(core)
+    def __init__(
+        self,
+        server: _Server,
+        engine: Driver,
+        following: Following,
+        *,
+        seal: SealCore,
+        audit: Broker,
+        setup_failures: Timing,
+        standby_reads: bool,
+    ) -> None:
+        """``setup_failures`` records the duration of each failed attempt to become the active node."""
+        super().__init__(server)
+        self._seal, self._audit, self._setup_failures = seal, audit, setup_failures
         self._engine = engine
         self.node = engine.status.node
-        self._following = Following(core)
+        self._following = following
         self._consistency = Consistency(engine)
         self._cluster: Cluster | None = None
         self._forwarder: RequestForwarder | None = None
-        self.reads_here = not core.config.disable_standby_reads
+        self.reads_here = standby_reads
         self.alone = False
         self._lost = 0  # how often the log has reported that this node does not lead, or has failed
         self._served = 0  # the value of _lost when the stored data was last loaded
@@ -128,7 +154,7 @@ class Leadership(Role):
 
     @property
     def follows(self) -> bool:
-        namespaces = self._core.namespaces
+        namespaces = self._server.namespaces
         return namespaces is not None and not (namespaces.active and self._engine.leading)
 
     @property
@@ -171,7 +197,7 @@ class Leadership(Role):
         self._lost += 1
         self._following.lost()
         if self._engine.status.removed:
-            self._leaving = asyncio.create_task(self._core.seal.seal(), name="seal a node that was removed")
+            self._leaving = asyncio.create_task(self._seal.seal(), name="seal a node that was removed")
 
     # Changing the role
 
@@ -182,7 +208,7 @@ class Leadership(Role):
         while True:
             part = self.leads, self._lost
             try:
-                await self._core.serve(active=self.leads)
+                await self._server.serve(active=self.leads)
                 return
             except Exception as error:
                 if part == (self.leads, self._lost):
@@ -196,16 +222,15 @@ class Leadership(Role):
             self._changing = asyncio.create_task(self._change(), name="change parts in the cluster")
 
     async def _change(self) -> None:
-        core = self._core
         try:
             while True:
-                async with core.seal.lock:
-                    while (namespaces := core.namespaces) is not None and not self._fits(namespaces):
+                async with self._seal.lock:
+                    while (namespaces := self._server.namespaces) is not None and not self._fits(namespaces):
                         began = perf_counter()
                         try:
                             await self.serve()
                         except WrongRootKey:
-                            await core.seal.outdated()
+                            await self._seal.outdated()
                             return
                         except StoredByNewer as error:
                             _log.error("this node cannot %s: %s", "lead" if self.leads else "follow", error)
@@ -214,10 +239,10 @@ class Leadership(Role):
                             break
                         except Exception:
                             _log.exception("this node cannot %s; it is tried again", "lead" if self.leads else "follow")
-                            if self.leads and core.raft is not None:
-                                core.raft.measures.leadership_setup_failed.observe(perf_counter() - began)
+                            if self.leads:
+                                self._setup_failures.observe(perf_counter() - began)
                             break
-                        core.seal.abandon()
+                        self._seal.abandon()
                         _log.info("this node is %s", "following the active node" if self.follows else "active")
                     else:
                         return
@@ -240,7 +265,7 @@ class Leadership(Role):
     async def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Response:
         """If there is no active node, wait for one. The first one found may just be handing over to another."""
         loop = asyncio.get_running_loop()
-        if self._handover is not None and not self._core.is_about_this_node(incoming):
+        if self._handover is not None and not self._server.is_about_this_node(incoming):
             await asyncio.wait({self._handover})
         now = loop.time()
         passed_on = passed_on and now > self._known
@@ -268,7 +293,7 @@ class Leadership(Role):
         match await self._way(incoming, passed_on=passed_on):
             case _Way.ITSELF:
                 try:
-                    return await self._core.handle(incoming)
+                    return await self._server.handle(incoming)
                 except NeedsLeader:
                     message = "only the active node can count the use of a token, or wrap an answer"
                     raise InvalidRequest(message) from None
@@ -287,11 +312,10 @@ class Leadership(Role):
 
     async def _way(self, incoming: Incoming, *, passed_on: bool) -> _Way:
         """Decide what to do with a request. Raises Unavailable if no node can answer it now."""
-        core = self._core
-        if core.namespaces is None and not self.out:
+        if self._server.namespaces is None and not self.out:
             return _Way.ITSELF  # it is sealed
-        if core.is_about_this_node(incoming):
-            if not core.is_public_status(incoming):
+        if self._server.is_about_this_node(incoming):
+            if not self._server.is_public_status(incoming):
                 await self.catch_up()  # the token's permissions may have changed
             return _Way.ITSELF
         if self.out:
@@ -299,7 +323,7 @@ class Leadership(Role):
                 return _Way.ITSELF
             raise Unavailable(self.out)
         await self._settled()
-        if (namespaces := core.namespaces) is None:
+        if (namespaces := self._server.namespaces) is None:
             raise Sealed
         if namespaces.active:
             return _Way.LEAD
@@ -310,10 +334,10 @@ class Leadership(Role):
             or self._following.outdated
             or incoming.headers.get(_FORWARD) == "active-node"
             or not await can_any_node_answer(namespaces, incoming)
-            or not await self._consistency.satisfied(incoming.headers, core.cluster["cluster_id"])
+            or not await self._consistency.satisfied(incoming.headers, self._server.cluster["cluster_id"])
         ):
-            if core.audit.devices and not core.is_public_status(incoming):
-                core.audit.passed_on(namespaces.root, incoming)
+            if self._audit.devices and not self._server.is_public_status(incoming):
+                self._audit.passed_on(namespaces.root, incoming)
             return _Way.FORWARD
         await self._settled()
         return _Way.FOLLOW
@@ -321,7 +345,7 @@ class Leadership(Role):
     def _reads_alone(self) -> bool:
         """Return whether this node can still answer reads although it cannot write, for example because its disk is
         full. That is safe if it was active and is the only voter, since no other node can have changed anything."""
-        namespaces, status = self._core.namespaces, self._engine.status
+        namespaces, status = self._server.namespaces, self._engine.status
         voters = [server.id for server in status.configuration.voters]
         return namespaces is not None and namespaces.active and not status.removed and voters == [status.node]
 
@@ -329,7 +353,7 @@ class Leadership(Role):
         reads = incoming.op in READS
         if reads and not (self.alone or self._engine.current or await self._consistency.current()):
             raise NeedsLeader  # this node is no longer the leader
-        response = await self._core.handle(incoming)
+        response = await self._server.handle(incoming)
         if not reads or incoming.outcome.wrote:
             response.headers = {**response.headers, **self.index.header}
         return response
@@ -338,7 +362,7 @@ class Leadership(Role):
     def index(self) -> Index:
         """How much of the log this node has applied. A client can send this back with later reads, which are then only
         answered by a node that has applied as much."""
-        return Index(self._core.cluster["cluster_id"], self._engine.index)
+        return Index(self._server.cluster["cluster_id"], self._engine.index)
 
     async def is_current(self) -> bool:
         """False also if this node does not lead."""
@@ -346,7 +370,7 @@ class Leadership(Role):
 
     async def catch_up(self) -> None:
         """Returns without the data if that fails or takes longer than ``_PATIENCE``."""
-        if self._core.namespaces is None:
+        if self._server.namespaces is None:
             return
         with suppress(Unavailable, TimeoutError):
             async with asyncio.timeout(_PATIENCE):
@@ -356,12 +380,12 @@ class Leadership(Role):
 
     async def _follow(self, incoming: Incoming) -> Response:
         try:
-            return await self._core.handle(incoming)
+            return await self._server.handle(incoming)
         except CorruptEntry:  # perhaps the entry's encryption key had not arrived yet
             if not self._following.behind:
                 raise
             await self._settled()
-            return await self._core.handle(incoming)
+            return await self._server.handle(incoming)
 
     async def _pass_on(self, request: HttpRequest, incoming: Incoming) -> Response:
         if self._forwarder is None:

@@ -7,15 +7,22 @@ a cluster, ``Turns`` that of a server which takes turns with others, and ``Worke
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from ...framework import Response
 
 if TYPE_CHECKING:
     from ...storage.store import Store
-    from ..core import Core
     from ..http.http_request import HttpRequest
     from ..requests.request import Incoming
+
+
+class LocalServer(Protocol):
+    """The server in this process, which a role puts into service and passes requests to."""
+
+    async def serve(self, *, active: bool) -> None: ...
+
+    async def handle(self, incoming: Incoming) -> Response: ...
 
 
 class Role:
@@ -27,8 +34,8 @@ class Role:
     out = ""  # why this server does not take part in its cluster: its disk failed, or it was removed
     forwards = False  # whether it can forward requests, with their bodies
 
-    def __init__(self, core: Core) -> None:
-        self._core = core
+    def __init__(self, server: LocalServer) -> None:
+        self._server = server
 
     @property
     def leads(self) -> bool:
@@ -49,7 +56,7 @@ class Role:
 
     async def serve(self) -> None:
         """Load the stored data for the current role. Call this with the seal's lock held."""
-        await self._core.serve(active=True)
+        await self._server.serve(active=True)
 
     async def step_down(self, asking: int = 0) -> None:
         """Let another server be the active one, if there is any. ``asking``: how many of the requests in progress wait
@@ -68,4 +75,4 @@ class Role:
     def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Awaitable[Response]:
         """Answer a request here, or let the active server. ``passed_on``: it comes from a node that takes this one for
         active."""
-        return self._core.handle(incoming)
+        return self._server.handle(incoming)

@@ -2,26 +2,37 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from ...framework import Response
 from ...framework.errors import Unavailable
 from ...framework.storage import ExclusiveStore
-from .role import Role
+from .role import LocalServer, Role
 
 if TYPE_CHECKING:
-    from ..core import Core
+    from ...framework.clock import Clock
+    from ..config import ServerConfig
     from ..http.http_request import HttpRequest
     from ..requests.request import Incoming
+
+
+class _Server(LocalServer, Protocol):
+    config: ServerConfig
+    clock: Clock
+
+    def is_about_this_node(self, incoming: Incoming) -> bool: ...
+
+    def is_public_status(self, incoming: Incoming) -> bool: ...
 
 
 class Turns(Role):
     """While another server has the store, this one only tells its status and the address of the active one."""
 
     reads_here = False
+    _server: _Server
 
-    def __init__(self, core: Core, store: ExclusiveStore) -> None:
-        super().__init__(core)
+    def __init__(self, server: _Server, store: ExclusiveStore) -> None:
+        super().__init__(server)
         self._store = store
         self.since = 0.0  # when it became active, in seconds since the epoch
 
@@ -31,16 +42,16 @@ class Turns(Role):
 
     async def begin(self) -> None:
         """Answer requests, since the store is open now. Raises StoreError."""
-        await self._store.announce(self._core.config.api_addr)
-        self.since = self._core.clock.time()
+        await self._store.announce(self._server.config.api_addr)
+        self.since = self._server.clock.time()
 
     async def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Response:
-        core = self._core
+        server = self._server
         if self.since:
-            return await core.handle(incoming)
-        if core.is_about_this_node(incoming):
-            if core.is_public_status(incoming):
-                return await core.handle(incoming)
+            return await server.handle(incoming)
+        if server.is_about_this_node(incoming):
+            if server.is_public_status(incoming):
+                return await server.handle(incoming)
             raise Unavailable("this server waits for the store, which another one has: unseal it when it is active")
         if not (address := await self.leader_address()):
             raise Unavailable("this server waits for the store, and does not know the address of the active one")
@@ -48,7 +59,7 @@ class Turns(Role):
 
     async def leader_address(self) -> str:
         """The API address of the active server. Empty if it is unknown, or that of this server, which waits."""
-        own = self._core.config.api_addr
+        own = self._server.config.api_addr
         if self.since:
             return own
         address = await self._store.leader_address()

@@ -5,14 +5,19 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from ipaddress import ip_address
+from typing import TYPE_CHECKING
 
 from ...framework.errors import CaveauError, RequestTooLarge
 from ...framework.slices import long_step
+from ..cluster.role import Role
 from ..config import ListenerConfig
-from ..core import Core
+from ..http.body_budget import BodyBudgets
 from ..http.http_request import HttpRequest
 from ..requests.request import Incoming
 from ..runtime import memory
+
+if TYPE_CHECKING:
+    from ..pipeline.pipeline import Pipeline
 
 _AT_ONCE = 16 << 10  # bytes
 _SMALL = 64 << 10  # bytes; as much as is read of a body that nobody has asked for
@@ -27,8 +32,15 @@ class Refused(Exception):
 class Bodies:
     """The bodies of the requests to a listener."""
 
-    def __init__(self, core: Core, listener: ListenerConfig) -> None:
-        self._core = core
+    def __init__(
+        self,
+        listener: ListenerConfig,
+        budgets: BodyBudgets,
+        role: Role,
+        current_pipeline: Callable[[], Pipeline | None],
+    ) -> None:
+        """``current_pipeline`` returns None while the server is sealed."""
+        self._budgets, self._role, self._current_pipeline = budgets, role, current_pipeline
         self._longest = _limit(listener, "max_request_size")
         self._longest_public = _limit(listener, "max_unauthenticated_request_size")
 
@@ -60,7 +72,7 @@ class Bodies:
         owner, longest = admitted or await self._admit(incoming, 0)
         await memory.expect_large_blocks()
         length = content.total_bytes if content.is_eof() else length
-        budget = self._core.bodies.of(length or longest, authenticated=bool(owner))
+        budget = self._budgets.of(length or longest, authenticated=bool(owner))
         share = request.share = await budget.share(
             owner or _network(incoming.remote_address),
             length or int(min(longest, _UNKNOWN)),
@@ -107,17 +119,18 @@ class Bodies:
         return owner, longest
 
     async def _owner(self, incoming: Incoming) -> str:
-        core = self._core
-        if core.pipeline is None:  # if another server is active, it will check the request
-            return f"at {incoming.remote_address}" if core.role.follows else ""
+        pipeline = self._current_pipeline()
+        if pipeline is None:  # if another server is active, it will check the request
+            return f"at {incoming.remote_address}" if self._role.follows else ""
         try:
             try:
-                return await core.pipeline.check_sender(incoming)
+                return await pipeline.check_sender(incoming)
             except CaveauError:
                 if not incoming.token:
                     raise
-            await core.role.catch_up()  # the token or its permissions may be new
-            return await core.pipeline.check_sender(incoming) if core.pipeline is not None else ""
+            await self._role.catch_up()  # the token or its permissions may be new
+            pipeline = self._current_pipeline()  # the server may have been sealed or reloaded while it caught up
+            return await pipeline.check_sender(incoming) if pipeline is not None else ""
         except CaveauError as error:
             raise Refused from error
 

@@ -58,7 +58,7 @@ class Edge:
         self._core = core
         self._between_nodes = between_nodes
         self._listener = listener
-        self._bodies = Bodies(core, listener)
+        self._bodies = Bodies(listener, core.bodies, core.role, lambda: core.pipeline)
         limits = Limits(**{each.name: getattr(listener, each.name) for each in fields(Limits)})
         self._longest_token = listener.max_token_header_size if listener.max_token_header_size > 0 else math.inf
         self._reader, self._longest_form = Reader(limits), limits.max_json_string_value_length

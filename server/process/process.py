@@ -212,7 +212,9 @@ class _Process:
         for each in self.config.applied:
             from ..apply.watcher import Watcher
 
-            self.tasks.begin(Watcher(core, each).run())
+            watcher = Watcher(core, each, core.clock, core.metrics)
+            core.watched_folders.append(watcher.status)
+            self.tasks.begin(watcher.run())
 
     def new_core(self, role: Callable[[Core], Role] = Role) -> Core:
         """Create the core. Worker processes take connections from the listeners, so call this before those answer."""

@@ -9,7 +9,7 @@ import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ... import __version__
 from ...framework.clock import rfc3339
@@ -27,9 +27,6 @@ from ..mounts.layout import NO_NAMESPACES
 from ..seal.root_key import SEAL_CONFIG, STORED_ROOT
 from ..seal.unseal import SealCore
 
-if TYPE_CHECKING:
-    from ..core import Core
-
 _log = logging.getLogger(__name__)
 
 OF_NODES = "core/raft/"
@@ -44,9 +41,20 @@ _OTHER_SEAL = (
 )
 
 
+class _Server(Protocol):
+    """The server whose data a restore replaces, between ``suspend`` and ``resume``."""
+
+    @property
+    def sealed(self) -> bool: ...
+
+    async def suspend(self) -> None: ...
+
+    async def resume(self) -> None: ...
+
+
 class ServerSnapshots:
-    def __init__(self, server: Core, seal: SealCore) -> None:
-        self._server, self._seal = server, seal
+    def __init__(self, server: _Server, seal: SealCore, is_leader: Callable[[], bool]) -> None:
+        self._server, self._seal, self._is_leader = server, seal, is_leader
 
     @property
     def store(self) -> Snapshots:
@@ -170,7 +178,7 @@ class ServerSnapshots:
         try:
             await store.commit({**gone, **kept})
         except StoreError as error:
-            if self._server.role.leads:
+            if self._is_leader():
                 raise
             _log.warning(
                 "this node is no longer the leader, and the data about nodes is that of the snapshot: %s", error

@@ -28,6 +28,7 @@ from ..audit.broker import FAILURES
 from ..audit.device import Device
 from ..audit.devices import Entry
 from ..audit.options import Options
+from ..cluster.following import Following
 from ..cluster.request_forwarder import RequestForwarder
 from ..config import ListenerConfig, ServerConfig
 from ..config.directives import settings_from_json
@@ -99,7 +100,7 @@ async def _serve(
         config,
         entries,
         ShamirSeal(),
-        role=lambda core: WorkerRole(core, upstream, forwarders),
+        role=lambda core: WorkerRole(core, Following(core, core.seal, core.audit), upstream, forwarders),
         audit=partial(_Relaying, upstream, tally),
         listeners=listeners,
     )

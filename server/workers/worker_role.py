@@ -6,6 +6,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from typing import TYPE_CHECKING, Protocol
 
 from ...framework import Response
 from ...framework.errors import NeedsLeader, StoreError, Unavailable
@@ -15,16 +16,26 @@ from ..audit import AuditFailed
 from ..cluster.answering_node import can_any_node_answer
 from ..cluster.following import Following
 from ..cluster.request_forwarder import RequestForwarder
-from ..cluster.role import Role
+from ..cluster.role import LocalServer, Role
 from ..config import ListenerConfig
-from ..core import Core
 from ..http.connection import Connection
 from ..http.http_request import HttpRequest
 from ..http.replication_state import INDEX
+from ..requests.quotas import Quotas
 from ..requests.request import Incoming
 from .upstream import Upstream
 
+if TYPE_CHECKING:
+    from ..namespaces.namespaces import Namespaces
+
 _IN_A_ROW = 5  # after this many forwarded requests in a row, the server takes over the connection
+
+
+class _Server(LocalServer, Protocol):
+    namespaces: Namespaces | None  # replaced by ``serve``; None while sealed
+
+    @property
+    def quotas(self) -> Quotas: ...
 
 
 class WorkerRole(Role):
@@ -32,28 +43,33 @@ class WorkerRole(Role):
 
     leads = False
     forwards = True
+    _server: _Server
 
     def __init__(
-        self, core: Core, upstream: Upstream, forwarders: Sequence[tuple[ListenerConfig, RequestForwarder]]
+        self,
+        server: _Server,
+        following: Following,
+        upstream: Upstream,
+        forwarders: Sequence[tuple[ListenerConfig, RequestForwarder]],
     ) -> None:
         """``forwarders`` contains, for each listener, how to forward its requests to the server."""
-        super().__init__(core)
+        super().__init__(server)
         self._upstream = upstream
         self._forwarders = {
             id(config): (listener, forwarder) for listener, (config, forwarder) in enumerate(forwarders)
         }
-        self._following = Following(core)
+        self._following = following
         upstream.changed = self._following.changed
 
     @property
     def follows(self) -> bool:
-        return self._core.namespaces is not None
+        return self._server.namespaces is not None
 
     def tell(self, store: Store) -> None:
         self._following.tell(store)
 
     async def serve(self) -> None:
-        await self._core.serve(active=False)
+        await self._server.serve(active=False)
 
     async def is_current(self) -> bool:
         return self._upstream.changes.alone or await self._upstream.entries.current()
@@ -67,7 +83,7 @@ class WorkerRole(Role):
     async def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Response:
         try:
             if await self._is_ours(incoming):
-                response = await self._core.handle(incoming)
+                response = await self._server.handle(incoming)
                 request.protocol.forwarded = 0
                 return response
         except CorruptEntry:  # or the entry is encrypted with a new key that this worker has not read yet
@@ -78,17 +94,17 @@ class WorkerRole(Role):
 
     async def _is_ours(self, incoming: Incoming) -> bool:
         """Whether this worker may answer, and knows all changes that a client can have seen. Raises StoreError."""
-        core = self._core
+        server = self._server
         return (
-            core.namespaces is not None
+            server.namespaces is not None
             and not incoming.path.startswith("sys/")  # many of these are about the server process
             and not incoming.headers.get(INDEX)
-            and await can_any_node_answer(core.namespaces, incoming)
+            and await can_any_node_answer(server.namespaces, incoming)
             and await self.is_current()
             and self._upstream.heard
             and not self._following.behind
-            and core.namespaces is not None
-            and not core.quotas.limits_rates  # up to date after the previous checks
+            and server.namespaces is not None
+            and not server.quotas.limits_rates  # up to date after the previous checks
         )
 
     async def _pass_on(self, request: HttpRequest, incoming: Incoming) -> Response:

@@ -31,7 +31,8 @@ class Watched:
         self._checkouts = 0
         settings = {"variables": {"user": "app"}, **config}
         self._config = ApplyConfig(path=str(place / "current"), **settings)
-        self.watcher = Watcher(server.core, self._config)
+        self.watcher = Watcher(server.core, self._config, server.core.clock, server.core.metrics)
+        server.core.watched_folders.append(self.watcher.status)
 
     async def check_out(self, text: str) -> None:
         """Replace the folder, as git-sync does."""

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 from caveau.framework import Response
 from caveau.server.audit import AuditFailed
+from caveau.server.cluster.following import Following
 from caveau.server.config import ListenerConfig
 from caveau.server.requests.request import Incoming
 from caveau.server.workers.relay import Recorder, Relay
@@ -67,6 +68,7 @@ async def test_the_server_answers_requests_that_a_worker_cannot_record(server, t
         return by_the_server
 
     upstream = SimpleNamespace(changes=SimpleNamespace(alone=True), heard=True)
-    role = WorkerRole(server.core, upstream, [(listener, SimpleNamespace(send=send))])
+    following = Following(server.core, server.core.seal, server.core.audit)
+    role = WorkerRole(server.core, following, upstream, [(listener, SimpleNamespace(send=send))])
     request = SimpleNamespace(protocol=SimpleNamespace(listener=listener, forwarded=0))
     assert await role.handle(request, Incoming("id", "read", "kv-v1/a", token=server.root)) is by_the_server
