@@ -16,7 +16,7 @@ import orjson
 
 from ..framework import Auth, Context, Field, Params, Request, Response, delete, list_, read, update
 from ..framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable, UnsupportedPath
-from ..framework.http_client import HttpClient, NoAnswer
+from ..framework.http_client import HttpClient, TransportError
 from ..framework.listing import listed
 from ..framework.params import PageParams
 from ..framework.records import dataclass
@@ -209,19 +209,19 @@ class Github(ShownConfig[Config]):
         if token:
             headers["Authorization"] = f"Bearer {token}"
         try:
-            status, raw = await self._client.ask(
-                "GET", f"{(config.base_url or _API).rstrip('/')}/{path}", headers=headers, longest=_LONGEST,
+            response = await self._client.request(
+                "GET", f"{(config.base_url or _API).rstrip('/')}/{path}", headers=headers, max_body_bytes=_LONGEST,
                 retries=_Retries,
             )  # fmt: skip
-            answer = orjson.loads(raw)
-        except NoAnswer as error:
+            answer = orjson.loads(response.body)
+        except TransportError as error:
             raise ServiceUnreachable("GitHub", f"GitHub cannot be reached: {error}") from None
         except orjson.JSONDecodeError:
             raise ServiceUnreachable("GitHub", "GitHub did not answer with JSON") from None
-        if status != 200:
+        if response.status != 200:
             reason = answer.get("message") if isinstance(answer, dict) else ""
-            problem = f"GitHub answered {status}: {reason or 'no reason given'}"
-            if status >= 500 or _Retries(0).is_temporary(status, raw):
+            problem = f"GitHub answered {response.status}: {reason or 'no reason given'}"
+            if response.status >= 500 or _Retries(0).is_temporary(response.status, response.body):
                 raise ServiceUnreachable("GitHub", problem)
             raise LoginRefused(problem)
         return answer

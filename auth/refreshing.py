@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from ..framework import tasks
 from ..framework.clock import Clock
 from ..framework.errors import CaveauError
-from ..framework.http_client import SECONDS
+from ..framework.http_client import DEFAULT_TIMEOUT_SECONDS
 
 
 class Refreshing:
@@ -48,7 +48,7 @@ class Refreshing:
 
     async def _attempt(self, fetch: Callable[[], Awaitable[None]]) -> str:
         try:
-            async with asyncio.timeout(SECONDS):
+            async with asyncio.timeout(DEFAULT_TIMEOUT_SECONDS):
                 await fetch()
         except (CaveauError, TimeoutError) as error:
             self._tried, self._slow = self._clock.time(), True

@@ -1,17 +1,19 @@
-"""Requests of coroutines to other services over HTTP.
+"""The interface for HTTP requests to other services, and its default implementation on aiohttp.
 
-Redirects are not followed, cookies are not kept, and the only credentials that are sent are those of the request. For a
-single short request of a server that would not need aiohttp otherwise, there is ``small_request``.
+Clients keep no cookies, follow redirects only on request, and send no credentials other than those in the request's
+headers. ``stdlib_http_client`` has a second implementation, for servers that would not load aiohttp's client otherwise.
 """
 
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from .messages import NOTHING
+from .records import dataclass
 from .retries import Retries
 from .trust import client_context
 
@@ -20,26 +22,101 @@ if TYPE_CHECKING:
 
     from aiohttp import BaseConnector, ClientHandlerType, ClientRequest, ClientResponse, ClientSession
 
-SECONDS = 15.0
-LONGEST = 1 << 20  # bytes of an answer
-_REDIRECTS = (301, 302, 303, 307, 308)
-_SHORTEST = 0.01  # seconds; aiohttp takes 0 for no limit
-_CONNECT_SECONDS = 30.0
-_CONNECTIONS = 32  # to a host at a time; further requests wait for one
+DEFAULT_TIMEOUT_SECONDS = 15.0
+DEFAULT_MAX_BODY_BYTES = 1 << 20
+_MIN_TIMEOUT_SECONDS = 0.01  # 0 means "no limit" to aiohttp, and "non-blocking" to a socket
+_CONNECT_TIMEOUT_SECONDS = 30.0
+_MAX_CONNECTIONS_PER_HOST = 32  # further requests wait for a free connection
+_REDIRECT_STATUSES = (301, 302, 303, 307, 308)
 
 
-class NoAnswer(Exception):
-    """The service cannot be reached, or did not answer in time. The text says why, without the address."""
+class TransportError(Exception):
+    """No complete response was received. The message gives the reason, without the URL.
+
+    ``cause`` is the underlying exception, if there is one, for callers that give more specific advice.
+    """
+
+    def __init__(self, message: str, cause: Exception | None = None) -> None:
+        super().__init__(message)
+        self.cause = cause
 
 
-class NotSent(NoAnswer):
-    """There was no connection, so the request has certainly had no effect."""
+class ConnectError(TransportError):
+    """No connection was established, so the request has certainly had no effect."""
 
 
-class HttpClient:
-    """Keeps its connections open for the next request. ``trusted``: PEM certificates instead of the system's, or a
-    whole TLS context. ``server_name``: the name in the server's certificate, if it is not the host of the URL.
-    ``proxies``: whether to use those in the environment."""
+@dataclass(frozen=True, slots=True)
+class Response:
+    """An HTTP response. Header names are case-insensitive.
+
+    ``links()`` parses the ``Link`` headers (RFC 8288) into URLs by relation, such as ``next``, and raises ValueError if
+    one is malformed. Only ``HttpClient`` provides them.
+    """
+
+    status: int
+    body: bytes
+    headers: Mapping[str, str] = NOTHING
+    links: Callable[[], Mapping[str, str]] = dict
+
+
+class BaseHttpClient(ABC):
+    """The interface of all HTTP clients. It handles retries and redirects; subclasses send a single request."""
+
+    async def request(
+        self,
+        method: str,
+        url: str,
+        *,
+        headers: Mapping[str, str] = NOTHING,
+        body: bytes | None = None,
+        timeout: float = DEFAULT_TIMEOUT_SECONDS,
+        max_body_bytes: int = DEFAULT_MAX_BODY_BYTES,
+        max_redirects: int = 0,
+        retries: Callable[[float], Retries] | None = Retries,
+    ) -> Response:
+        """Send a request and return the response, whatever its status. Raises TransportError.
+
+        ``timeout`` is in seconds and includes retries. The response body is truncated to ``max_body_bytes``.
+        Set ``max_redirects`` only for GET requests without secrets, because the headers are sent to the new location.
+        ``retries`` creates the retry policy from the timeout. The default retries rate-limited requests; None never
+        retries.
+        """
+        policy = Retries(timeout, most=0) if retries is None else retries(timeout)
+        while True:
+            try:
+                remaining_seconds = max(policy.left, _MIN_TIMEOUT_SECONDS)
+                response = await self._send(method, url, headers, body, remaining_seconds, max_body_bytes)
+                current_url = url
+                for _ in range(max_redirects):
+                    if response.status not in _REDIRECT_STATUSES or not response.headers.get("Location"):
+                        break
+                    current_url = _redirect_target(current_url, response.headers["Location"])
+                    response = await self._send(method, current_url, headers, None, remaining_seconds, max_body_bytes)
+            except TransportError:
+                if (delay := policy.pause(0)) is None:
+                    raise
+            else:
+                retry_after = response.headers.get("Retry-After", "")
+                if (delay := policy.pause(response.status, retry_after, response.body)) is None:
+                    return response
+            await asyncio.sleep(delay)
+
+    @abstractmethod
+    async def _send(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float, max_body_bytes: int
+    ) -> Response:
+        """Send a request exactly once. Raises TransportError."""
+
+    async def close(self) -> None:  # noqa: B027 # not every client keeps connections
+        """Close idle connections."""
+
+
+class HttpClient(BaseHttpClient):
+    """A client on aiohttp, with a connection pool and streaming.
+
+    ``trusted``: CA certificates in PEM to use instead of the system's, or a TLS context. ``server_name``: the name in
+    the server's certificate, if it is not the host of the URL. ``proxies``: whether to use the environment's proxies.
+    """
 
     def __init__(
         self, trusted: str | SSLContext = "", connector: BaseConnector | None = None, server_name: str = "", *,
@@ -49,99 +126,66 @@ class HttpClient:
         self._proxies = proxies
         self._session: ClientSession | None = None
 
-    async def ask(
-        self,
-        method: str,
-        url: str,
-        *,
-        headers: Mapping[str, str] = NOTHING,
-        body: bytes | None = None,
-        seconds: float = SECONDS,
-        longest: int = LONGEST,
-        redirects: int = 0,
-        links: dict[str, str] | None = None,
-        retries: Callable[[float], Retries] = Retries,
-    ) -> tuple[int, bytes]:
-        """The status of the answer, and its first ``longest`` bytes. Raises NoAnswer.
-
-        ``links`` gets the URLs in the answer's ``Link`` headers (RFC 8288), by relation, such as ``next``.
-        ``redirects``: how many to follow, which is only for GET requests without secrets. None leads from HTTPS to
-        HTTP. ``retries``: when to repeat the request within ``seconds``; by default if the service gets too many.
-        """
-        repetitions = retries(seconds)
-        while True:
-            try:
-                status, content, retry_after = await self._ask(
-                    method, url, headers, body, repetitions.left, longest, redirects, links
-                )
-            except NoAnswer:
-                if (pause := repetitions.pause(0)) is None:
-                    raise
-            else:
-                if (pause := repetitions.pause(status, retry_after, content)) is None:
-                    return status, content
-            await asyncio.sleep(pause)
-
-    async def _ask(
-        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, seconds: float, longest: int,
-        redirects: int, links: dict[str, str] | None,
-    ) -> tuple[int, bytes, str]:  # fmt: skip
-        """Return the status, the body and the header ``Retry-After`` of one answer. Raises NoAnswer."""
-        from yarl import URL
-
-        async with self.open(method, url, headers=headers, body=body, seconds=seconds) as answer:
-            if links is not None:
-                links |= {relation: str(link["url"]) for relation, link in answer.links.items()}
-            place = answer.headers.get("Location") if redirects and answer.status in _REDIRECTS else None
-            if not place:
-                return answer.status, await beginning(answer, longest), answer.headers.get("Retry-After", "")
-            there = answer.url.join(URL(place))
-            if there.scheme not in ("https", answer.url.scheme):
-                raise NoAnswer("it redirects to an address without TLS")
-        return await self._ask(method, str(there), headers, None, seconds, longest, redirects - 1, links)
+    async def _send(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float, max_body_bytes: int
+    ) -> Response:
+        async with self.stream(method, url, headers=headers, body=body, timeout=timeout) as response:
+            return Response(
+                response.status,
+                await read_body(response, max_body_bytes),
+                response.headers,
+                lambda: {relation: str(link["url"]) for relation, link in response.links.items()},
+            )
 
     @asynccontextmanager
-    async def open(
+    async def stream(
         self,
         method: str,
         url: str,
         *,
         headers: Mapping[str, str] = NOTHING,
         body: bytes | AsyncIterable[bytes] | None = None,
-        seconds: float = SECONDS,
-        silence: float | None = None,
+        timeout: float = DEFAULT_TIMEOUT_SECONDS,
+        read_timeout: float | None = None,
     ) -> AsyncIterator[ClientResponse]:
-        """Send a request once, and yield the answer before its body is read. Raises NoAnswer, also while the block
-        reads. ``seconds``: until the end of the block. ``silence``: the longest time without any data."""
-        import aiohttp  # takes long to import
+        """Send a request once, and yield the response before its body is read.
+
+        ``timeout`` lasts until the end of the ``with`` block. ``read_timeout`` limits the time between two reads. Both
+        are in seconds. Raises TransportError, also if reading fails inside the block.
+        """
+        import aiohttp  # slow to import
         from yarl import URL
 
         try:
             if self._session is None:
                 trusted = self._trusted or True
                 tls = client_context(trusted) if isinstance(trusted, str) else trusted
-                connector = self._connector or aiohttp.TCPConnector(limit=0, limit_per_host=_CONNECTIONS, ssl=tls)
+                connector = self._connector or aiohttp.TCPConnector(
+                    limit=0, limit_per_host=_MAX_CONNECTIONS_PER_HOST, ssl=tls
+                )
                 self._session = aiohttp.ClientSession(
                     connector=connector, trust_env=self._proxies, cookie_jar=aiohttp.DummyCookieJar()
                 )  # the requests of one user must not carry the cookies of another
-            timeout = aiohttp.ClientTimeout(seconds or _SHORTEST, sock_connect=_CONNECT_SECONDS, sock_read=silence)
-            sent = {name: value for name, value in headers.items() if name.lower() != "authorization"}
+            timeouts = aiohttp.ClientTimeout(
+                timeout or _MIN_TIMEOUT_SECONDS, sock_connect=_CONNECT_TIMEOUT_SECONDS, sock_read=read_timeout
+            )
+            other_headers = {name: value for name, value in headers.items() if name.lower() != "authorization"}
 
             async def authorize(request: ClientRequest, send: ClientHandlerType) -> ClientResponse:
                 """Send only the credentials in ``headers``, and not those that aiohttp finds in ``~/.netrc``."""
                 request.headers.pop("Authorization", None)
-                request.headers.update({name: value for name, value in headers.items() if name not in sent})
+                request.headers.update({name: value for name, value in headers.items() if name not in other_headers})
                 return await send(request)
 
             async with self._session.request(
-                method, URL(url, encoded=True), headers=sent, data=body, allow_redirects=False, timeout=timeout,
-                server_hostname=self._server_name or None, middlewares=(authorize,),
-            ) as answer:  # fmt: skip
-                yield answer
+                method, URL(url, encoded=True), headers=other_headers, data=body, allow_redirects=False,
+                timeout=timeouts, server_hostname=self._server_name or None, middlewares=(authorize,),
+            ) as response:  # fmt: skip
+                yield response
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-            raise NotSent(reason(error)) from None
+            raise ConnectError(describe_error(error), error) from None
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-            raise NoAnswer(reason(error)) from None
+            raise TransportError(describe_error(error), error) from None
 
     async def close(self) -> None:
         if self._session is not None:
@@ -149,16 +193,31 @@ class HttpClient:
             self._session = None
 
 
-async def beginning(answer: ClientResponse, longest: int) -> bytes:
-    """Read the first ``longest`` bytes of an answer."""
-    content = bytearray()
-    while len(content) < longest and (more := await answer.content.read(longest - len(content))):
-        content += more
-    return bytes(content)
+async def read_body(response: ClientResponse, max_bytes: int) -> bytes:
+    """Read the body of a streamed response, truncated to ``max_bytes``."""
+    body = bytearray()
+    while len(body) < max_bytes and (chunk := await response.content.read(max_bytes - len(body))):
+        body += chunk
+    return bytes(body)
 
 
-def reason(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
+    """Return the reason for a network or TLS error, without the URL or anything that the server has sent."""
     if isinstance(error, TimeoutError):
         return "no answer in time"
     inner = getattr(error, "os_error", None) or getattr(error, "certificate_error", None) or error
     return getattr(inner, "verify_message", None) or getattr(inner, "strerror", None) or type(error).__name__
+
+
+def _redirect_target(url: str, location: str) -> str:
+    """Resolve a ``Location`` header against ``url``. Raises TransportError if it is invalid or downgrades to HTTP."""
+    from yarl import URL
+
+    source = URL(url, encoded=True)
+    try:
+        target = source.join(URL(location))
+    except ValueError as error:
+        raise TransportError(describe_error(error), error) from None
+    if target.scheme not in ("https", source.scheme):
+        raise TransportError("it redirects to an address without TLS")
+    return str(target)

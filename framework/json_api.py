@@ -11,7 +11,7 @@ import orjson
 
 from .engine import System
 from .errors import InvalidRequest, ServiceFailed
-from .http_client import SECONDS, HttpClient, NoAnswer
+from .http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, TransportError
 from .jsontext import object_in
 from .messages import NOTHING, Intent
 from .retries import TIMEOUT, ApiRetries
@@ -42,7 +42,7 @@ class NoToken(ApiError):
 
 
 async def ask(
-    client: HttpClient,
+    client: BaseHttpClient,
     service: str,
     method: str,
     url: str,
@@ -52,7 +52,7 @@ async def ask(
     form: bytes | None = None,
     headers: Mapping[str, str] = NOTHING,
     retries: Mapping[str, Any] = NOTHING,
-    seconds: float = SECONDS,
+    seconds: float = DEFAULT_TIMEOUT_SECONDS,
     explains: bool = False,
 ) -> dict[str, Any]:
     """Send a request and return the JSON object of the answer. ``service``: its name for errors, by default its host.
@@ -67,20 +67,20 @@ async def ask(
         sent["Content-Type"] = _JSON if form is None else "application/x-www-form-urlencoded"
     raw = form if body is None else orjson.dumps(body)
     try:
-        status, text = await client.ask(
-            method, url, headers=sent, body=raw, retries=partial(ApiRetries, **retries), seconds=seconds
+        response = await client.request(
+            method, url, headers=sent, body=raw, retries=partial(ApiRetries, **retries), timeout=seconds
         )
-    except NoAnswer as error:
+    except TransportError as error:
         raise ApiError(f"{service} cannot be reached: {error}") from None
-    answer = object_in(text) if text else {}
-    if status < 300:
+    answer = object_in(response.body) if response.body else {}
+    if response.status < 300:
         if answer is None:  # quoting it would let anyone who configures the URL read from the server's network
-            raise ApiError(f"{service} answered {status}: {_NOT_JSON}", status, _NOT_JSON)
+            raise ApiError(f"{service} answered {response.status}: {_NOT_JSON}", response.status, _NOT_JSON)
         return answer
-    code = _reason(text, answer)[:_LONGEST_REASON]
+    code = _reason(response.body, answer)[:_LONGEST_REASON]
     details = _details(answer)
     reason = f"{code}: {details}" if explains and details else code
-    raise ApiError(f"{service} answered {status}: {reason}", status, code, details)
+    raise ApiError(f"{service} answered {response.status}: {reason}", response.status, code, details)
 
 
 async def settled_if_refused(system: System, intent: Intent, request: Awaitable[T]) -> T:

@@ -20,7 +20,7 @@ _AWS_MISSING = (b"NoSuchEntity", b"InvalidInstanceID.NotFound")
 
 
 class Retries:
-    """The repetitions of one request. For how to use them, see ``HttpClient.ask``."""
+    """The repetitions of one request. For how to use them, see ``BaseHttpClient.request``."""
 
     def __init__(self, seconds: float, most: int = 6, first: float = 0.25, longest: float = 8.0) -> None:
         """``seconds``: all attempts together take no longer, because users are waiting. ``most``: how many repetitions

@@ -60,10 +60,10 @@ class Aws(Machine):
     def _document(self) -> str:
         """Return the identity document of this instance. Raises NoCredentials."""
         from ...clouds.aws.identity import from_metadata
-        from ...framework.small_request import SmallClient
+        from ...framework.stdlib_http_client import StdlibHttpClient
 
         try:
-            return asyncio.run(from_metadata(SmallClient(), self.address, "dynamic/instance-identity/pkcs7"))
+            return asyncio.run(from_metadata(StdlibHttpClient(), self.address, "dynamic/instance-identity/pkcs7"))
         except ValueError as error:
             raise NoCredentials(str(error)) from None
 
@@ -74,14 +74,14 @@ class Aws(Machine):
         """Those in the configuration or the environment. Without any, those of the pod's or the instance's role."""
         from ...clouds.aws.identity import OwnCredentials
         from ...framework.clock import SystemClock
-        from ...framework.small_request import SmallClient
+        from ...framework.stdlib_http_client import StdlibHttpClient
 
         given = dict(zip(_KEYS, (self.access_key, self.secret_key, self.session_token), strict=True))
         if any(given.values()) or os.environ.get("AWS_ACCESS_KEY_ID"):
             return given
         self.own = self.own or OwnCredentials(region=self.region, metadata=self.address)
         try:
-            found = asyncio.run(self.own.get(SystemClock(), SmallClient()))
+            found = asyncio.run(self.own.get(SystemClock(), StdlibHttpClient()))
         except ValueError as error:
             raise NoCredentials(str(error)) from None
         return dict(zip(_KEYS, (found.key_id, found.secret, found.session), strict=True)) if found else given

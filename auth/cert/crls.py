@@ -12,7 +12,7 @@ from cryptography import x509
 
 from ...framework import Context, Field, Params, Request, View, delete, list_, read, update
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import HttpClient, NoAnswer
+from ...framework.http_client import HttpClient, TransportError
 from ...framework.listing import listed
 from ...framework.memo import Memo
 from ...framework.params import PageParams
@@ -147,12 +147,12 @@ class Crls(Entries):
     async def _fetch(self, url: str) -> Crl:
         """Fetch a list. Raises InvalidRequest."""
         try:
-            status, raw = await self.client.ask("GET", url, longest=_LONGEST)
-        except NoAnswer as error:
+            response = await self.client.request("GET", url, max_body_bytes=_LONGEST)
+        except TransportError as error:
             raise InvalidRequest(f"the CRL cannot be fetched: {error}") from None
-        if status != 200:
-            raise InvalidRequest(f"the CRL cannot be fetched: status {status}")
-        return await asyncio.to_thread(_parsed, raw, url)  # a long list takes more than a second
+        if response.status != 200:
+            raise InvalidRequest(f"the CRL cannot be fetched: status {response.status}")
+        return await asyncio.to_thread(_parsed, response.body, url)  # a long list takes more than a second
 
     def _keep(self, storage: View, name: str, crl: Crl) -> None:
         storage.put(f"crl/{name}", crl.dump())

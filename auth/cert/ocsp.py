@@ -16,7 +16,7 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import HttpClient, NoAnswer
+from ...framework.http_client import HttpClient, TransportError
 from ...framework.retries import ApiRetries
 from .certs import Entry
 
@@ -64,16 +64,16 @@ class Revocations:
         request = _request(certificate, issuer, hashes.SHA1())  # noqa: S303  # names the issuer, as all servers know it
         body = request.public_bytes(serialization.Encoding.DER)
         try:
-            _, raw = await self._client.ask(
+            response = await self._client.request(
                 "POST", url, headers={"Content-Type": "application/ocsp-request"}, body=body,
                 retries=lambda seconds: ApiRetries(seconds, most=entry.ocsp_retries, first=0.05),
             )  # fmt: skip
-            answer = ocsp.load_der_ocsp_response(raw)
+            answer = ocsp.load_der_ocsp_response(response.body)
             if answer.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
                 return None
             _verify(answer, issuer, entry.signers, self._clock.time())
             found = next((each for each in answer.responses if _is_about(each, certificate, issuer)), None)
-        except (NoAnswer, ValueError, InvalidSignature, UnsupportedAlgorithm, x509.ExtensionNotFound):
+        except (TransportError, ValueError, InvalidSignature, UnsupportedAlgorithm, x509.ExtensionNotFound):
             return None
         if found is None or found.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
             return None

@@ -11,7 +11,7 @@ import jwt
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import HttpClient, NoAnswer
+from ...framework.http_client import HttpClient, TransportError
 from ...framework.jsontext import object_in
 from ...framework.offload import run_in_thread
 from ...framework.server_files import NO_FILES, ServerFiles
@@ -157,12 +157,12 @@ class KeySet:
 
     async def _json(self, url: str, client: HttpClient) -> Mapping[str, Any]:
         try:
-            status, raw = await self.product.fetch(client, url)
-        except NoAnswer as error:
+            response = await self.product.fetch(client, url)
+        except TransportError as error:
             raise Unreachable(str(error)) from None
-        answer = object_in(raw) if status == 200 else None
+        answer = object_in(response.body) if response.status == 200 else None
         if answer is None:
-            raise Unreachable(f"status {status}, and no JSON object")
+            raise Unreachable(f"status {response.status}, and no JSON object")
         return answer
 
 

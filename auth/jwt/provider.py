@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 from ...framework.base64text import for_url
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, ServiceFailed
-from ...framework.http_client import NoAnswer
+from ...framework.http_client import TransportError
 from ...framework.jsontext import object_in
 from . import claims
 from .config import Config
@@ -131,15 +131,15 @@ class Provider:
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
     ) -> Mapping[str, Any]:
         try:
-            status, raw = await self._keys.client.ask(
+            response = await self._keys.client.request(
                 method, url, headers={**headers, "Accept": "application/json"}, body=body
             )
-        except NoAnswer as error:
+        except TransportError as error:
             raise ServiceFailed(
                 f"Vault login failed. The provider cannot be reached: {error}", temporary=True
             ) from None
-        answer = object_in(raw)
-        if answer is None or status != 200:
+        answer = object_in(response.body)
+        if answer is None or response.status != 200:
             told = answer or {}
-            raise Refused(str(told.get("error", f"status {status}")), str(told.get("error_description", "")))
+            raise Refused(str(told.get("error", f"status {response.status}")), str(told.get("error_description", "")))
         return answer

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import orjson
 
-from ...framework.http_client import HttpClient, NoAnswer
+from ...framework.http_client import HttpClient, TransportError
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
 
@@ -126,21 +126,23 @@ class Okta:
         """Send a request and return the decoded JSON. Raises Refused."""
         kind = {"Content-Type": "application/json"} if body else {}
         try:
-            status, raw = await self._client.ask(
-                method, url, headers={**self._headers, **kind, **headers}, body=body, links=links
-            )
-            answer = orjson.loads(raw)
-        except NoAnswer as error:
+            response = await self._client.request(method, url, headers={**self._headers, **kind, **headers}, body=body)
+            if links is not None:
+                links |= response.links()
+            answer = orjson.loads(response.body)
+        except TransportError as error:
             raise ApiError(f"Okta cannot be reached: {error}") from None
         except orjson.JSONDecodeError:
             raise ApiError("Okta did not answer with JSON: check org_name and base_url") from None
-        if status == 200:
+        except ValueError:
+            raise ApiError("Okta's response has a malformed Link header") from None
+        if response.status == 200:
             return answer
         code, summary = (
             (str(answer.get(name, ""))[:200] for name in ("errorCode", "errorSummary"))
             if isinstance(answer, dict)
             else ("", "")
         )
-        if status in (401, 403) and code not in _ABOUT_API_TOKEN:
+        if response.status in (401, 403) and code not in _ABOUT_API_TOKEN:
             raise Refused(f"{summary} (code={code})")
-        raise ApiError(f"Okta answered {status}: {summary or 'no reason given'} {code}".rstrip())
+        raise ApiError(f"Okta answered {response.status}: {summary or 'no reason given'} {code}".rstrip())

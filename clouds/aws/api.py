@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, ServiceFailed
-from ...framework.http_client import HttpClient, NoAnswer
+from ...framework.http_client import BaseHttpClient, TransportError
 from ...framework.records import dataclass
 from ...framework.retries import FAULTS, AwsRetries
 from ..own_credentials import Permission, check_recipients
@@ -66,7 +66,7 @@ class AssumedRole:
 class AwsApi(Generic[C]):
     """A client for AWS, with the credentials of assumed roles."""
 
-    def __init__(self, config: C, clock: Clock, http: HttpClient, *, server_credentials: Permission) -> None:
+    def __init__(self, config: C, clock: Clock, http: BaseHttpClient, *, server_credentials: Permission) -> None:
         """``server_credentials``: whether the server's own credentials may be used."""
         self.config = config
         self.now = clock.time
@@ -120,13 +120,13 @@ class AwsApi(Generic[C]):
             awaits_new=not action.startswith(_OF_OLD_THINGS),
         )
         try:
-            status, raw = await self._http.ask("POST", address, headers=headers, body=body, retries=retries)
-        except NoAnswer as error:
+            response = await self._http.request("POST", address, headers=headers, body=body, retries=retries)
+        except TransportError as error:
             raise AwsError(f"AWS cannot be reached: {error}") from None
-        found = _parse(raw)
-        if status != 200 or found is None:
+        found = _parse(response.body)
+        if response.status != 200 or found is None:
             code, reason = _reason(found)
-            raise AwsError(f"received error code {status} from AWS: {reason}", code, status=status)
+            raise AwsError(f"received error code {response.status} from AWS: {reason}", code, status=response.status)
         return found
 
     async def _configured(self, *urls: str) -> Credentials:
@@ -185,7 +185,7 @@ class AwsApi(Generic[C]):
 
 
 async def own_credentials(
-    own: OwnCredentials, clock: Clock, http: HttpClient, *urls: str, allowed: Permission
+    own: OwnCredentials, clock: Clock, http: BaseHttpClient, *urls: str, allowed: Permission
 ) -> Credentials:
     """Return the server's own credentials for requests to ``urls``. Raises InvalidRequest."""
     try:

@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from ...framework.clock import Clock, parse_rfc3339
-from ...framework.http_client import SECONDS, HttpClient, NoAnswer
+from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, TransportError
 from ...framework.messages import NOTHING
 from . import files
 from .hosts import sts_host
@@ -55,7 +55,7 @@ class OwnCredentials:
         self._profile, self._file, self._pod_role = profile, file, pod_role
         self._known: Temporary | None = None
 
-    async def get(self, clock: Clock, http: HttpClient) -> Credentials | None:
+    async def get(self, clock: Clock, http: BaseHttpClient) -> Credentials | None:
         """Return None if there are none. Raises ValueError if AWS gives none."""
         key, secret = os.environ.get("AWS_ACCESS_KEY_ID", ""), os.environ.get("AWS_SECRET_ACCESS_KEY", "")
         if key and secret and not (self._profile or _TOKEN_FILE in self._pod_role):
@@ -64,7 +64,7 @@ class OwnCredentials:
             self._known = await self._find(clock.time(), http)
         return self._known and self._known[0]
 
-    async def _find(self, now: float, http: HttpClient) -> Temporary | None:
+    async def _find(self, now: float, http: BaseHttpClient) -> Temporary | None:
         known = {**os.environ, **self._pod_role} | ({METADATA: self._metadata} if self._metadata else {})
         if _TOKEN_FILE not in self._pod_role and (self._files_first or not has_role(known)):
             of_pod = bool(known.get(_TOKEN_FILE))
@@ -87,7 +87,7 @@ def has_role(variables: Mapping[str, str]) -> bool:
     return any(map(variables.get, (_TOKEN_FILE, METADATA, *uris)))
 
 
-async def from_metadata(http: HttpClient, address: str, path: str) -> str:
+async def from_metadata(http: BaseHttpClient, address: str, path: str) -> str:
     """Read from the metadata service. Its version 2 does not reach into every container, but version 1 may do so.
     Raises ValueError."""
     url = f"{address if '://' in address else f'http://{address}'}".rstrip("/") + "/latest/"
@@ -98,24 +98,24 @@ async def from_metadata(http: HttpClient, address: str, path: str) -> str:
 
 
 async def _ask(
-    http: HttpClient, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None, *,
+    http: BaseHttpClient, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None, *,
     optional: bool = False,
 ) -> str:  # fmt: skip
     """Return the text of an answer. ``optional``: whether it is empty if there is none. Raises ValueError."""
     try:
-        seconds = _OPTIONAL_SECONDS if optional else SECONDS
-        status, raw = await http.ask(method, url, headers=headers, body=body, seconds=seconds)
-    except NoAnswer as error:
+        seconds = _OPTIONAL_SECONDS if optional else DEFAULT_TIMEOUT_SECONDS
+        response = await http.request(method, url, headers=headers, body=body, timeout=seconds)
+    except TransportError as error:
         if optional:
             return ""
         raise ValueError(f"{url} cannot be asked for credentials: {error}") from None
-    text = raw.decode(errors="replace")
-    if status == 200 or optional:
-        return text if status == 200 else ""
-    raise ValueError(f"{url} refused credentials with status {status}: {text[:300]}")
+    text = response.body.decode(errors="replace")
+    if response.status == 200 or optional:
+        return text if response.status == 200 else ""
+    raise ValueError(f"{url} refused credentials with status {response.status}: {text[:300]}")
 
 
-async def _of_service_account(http: HttpClient, region: str, token: str, variables: Mapping[str, str]) -> Temporary:
+async def _of_service_account(http: BaseHttpClient, region: str, token: str, variables: Mapping[str, str]) -> Temporary:
     form = {
         "Action": "AssumeRoleWithWebIdentity",
         "Version": "2011-06-15",
@@ -129,14 +129,14 @@ async def _of_service_account(http: HttpClient, region: str, token: str, variabl
     return _temporary(answer, "AssumeRoleWithWebIdentityResponse", "AssumeRoleWithWebIdentityResult", "Credentials")
 
 
-async def _of_container(http: HttpClient, url: str) -> Temporary:
+async def _of_container(http: BaseHttpClient, url: str) -> Temporary:
     """The credentials of a pod or a task."""
     file = os.environ.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
     token = await asyncio.to_thread(_text, file) if file else os.environ.get("AWS_CONTAINER_AUTHORIZATION_TOKEN", "")
     return _temporary(await _ask(http, "GET", url, {"Authorization": token} if token else {}))
 
 
-async def _of_instance(http: HttpClient, metadata: str) -> Temporary:
+async def _of_instance(http: BaseHttpClient, metadata: str) -> Temporary:
     place = "meta-data/iam/security-credentials/"
     role = (await from_metadata(http, metadata, place)).strip().partition("\n")[0]
     return _temporary(await from_metadata(http, metadata, place + quote(role)))

@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 from ...framework import json_api
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import SECONDS, HttpClient
+from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient
 from ...framework.messages import NOTHING
 from ..own_credentials import Permission, check_recipients
 from . import identity
@@ -27,7 +27,7 @@ class AzureClient:
     """A client with the identity in ``access``, which is complete."""
 
     def __init__(
-        self, access: AzureAccess, clock: Clock, client: HttpClient, *, server_credentials: Permission,
+        self, access: AzureAccess, clock: Clock, client: BaseHttpClient, *, server_credentials: Permission,
         metadata: str = "", service: str = "Azure", explains: bool = False,
     ) -> None:  # fmt: skip
         """``server_credentials``: whether the server's own credentials may be used. ``metadata``: the URL of the
@@ -40,7 +40,8 @@ class AzureClient:
 
     async def ask(
         self, method: str, api: str, path: str, query: Mapping[str, str] = NOTHING,
-        body: Mapping[str, Any] | None = None, *, audience: str = "", seconds: float = SECONDS, **retries: Any,
+        body: Mapping[str, Any] | None = None, *, audience: str = "", seconds: float = DEFAULT_TIMEOUT_SECONDS,
+        **retries: Any,
     ) -> dict[str, Any]:  # fmt: skip
         """Send a request to the API at the URL ``api``. ``audience``: for whom the access token is, if not for the API.
         ``retries``: further arguments for ApiRetries. Raises ApiError, and InvalidRequest."""
@@ -54,7 +55,8 @@ class AzureClient:
 
     async def _send(
         self, method: str, url: str, *, token: str = "", body: Mapping[str, Any] | None = None,
-        form: bytes | None = None, headers: Mapping[str, str] = NOTHING, seconds: float = SECONDS, **retries: Any,
+        form: bytes | None = None, headers: Mapping[str, str] = NOTHING, seconds: float = DEFAULT_TIMEOUT_SECONDS,
+        **retries: Any,
     ) -> dict[str, Any]:  # fmt: skip
         return await json_api.ask(
             self._client, self._service, method, url, token=token, body=body, form=form, headers=headers,

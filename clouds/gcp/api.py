@@ -19,7 +19,7 @@ from ...framework import json_api
 from ...framework.clock import Clock
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import SECONDS, HttpClient
+from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, HttpClient
 from ...framework.jsontext import object_in
 from ...framework.messages import NOTHING
 from ...framework.optional_packages import extra
@@ -60,8 +60,9 @@ def account_path(email_or_id: str, project: str = "-") -> str:
 
 class Google:
     def __init__(
-        self, config: GoogleConfig, clock: Clock, client: HttpClient, *, server_credentials: Permission, file: str = "",
-        metadata: str = "", service: str = "Google", explains: bool = False, seconds: float = SECONDS,
+        self, config: GoogleConfig, clock: Clock, client: BaseHttpClient, *, server_credentials: Permission,
+        file: str = "", metadata: str = "", service: str = "Google", explains: bool = False,
+        seconds: float = DEFAULT_TIMEOUT_SECONDS,
     ) -> None:  # fmt: skip
         """``server_credentials``: whether the server's own credentials may be used. ``file``: one with a key, instead
         of those that the environment names. ``metadata``: the host of the metadata service, if the environment names

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 
 import orjson
 
-from ...framework.http_client import HttpClient, NoAnswer, NotSent
+from ...framework.http_client import ConnectError, HttpClient, TransportError
 from ...framework.json_api import ApiError
 from ...framework.messages import NOTHING
 from ...framework.retries import ApiRetries
@@ -92,21 +92,23 @@ class AclApi:
         url = f"{self._url}/v1/{path}" + (f"?{urlencode(place)}" if place else "")
         raw = None if body is None else orjson.dumps(body)
         try:
-            status, text = await self._client.ask(
-                method, url, headers=self._headers, body=raw, longest=longest,
+            response = await self._client.request(
+                method, url, headers=self._headers, body=raw, max_body_bytes=longest,
                 retries=partial(ApiRetries, repeatable=False),
             )  # fmt: skip
-        except NoAnswer as error:
-            kind = Refused if isinstance(error, NotSent) else ApiError
+        except TransportError as error:
+            kind = Refused if isinstance(error, ConnectError) else ApiError
             raise kind(f"{self._service} cannot be reached: {error}") from None
-        if status >= 300:
-            reason = " ".join(text.decode(errors="replace").split())[:_LONGEST_REASON]
-            kind = Refused if status < 500 else ApiError
-            raise kind(f"{self._service} answered {status}: {reason}", status)
+        if response.status >= 300:
+            reason = " ".join(response.body.decode(errors="replace").split())[:_LONGEST_REASON]
+            kind = Refused if response.status < 500 else ApiError
+            raise kind(f"{self._service} answered {response.status}: {reason}", response.status)
         try:
-            return orjson.loads(text) if text else None
+            return orjson.loads(response.body) if response.body else None
         except ValueError:
-            raise ApiError(f"{self._service} has answered without JSON: is the address right?", status) from None
+            raise ApiError(
+                f"{self._service} has answered without JSON: is the address right?", response.status
+            ) from None
 
     async def close(self) -> None:
         await self._client.close()

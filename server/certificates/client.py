@@ -17,7 +17,7 @@ from jwt import get_algorithm_by_name
 
 from ...framework.base64text import for_url
 from ...framework.errors import CaveauError
-from ...framework.http_client import LONGEST, HttpClient, NoAnswer, beginning
+from ...framework.http_client import DEFAULT_MAX_BODY_BYTES, HttpClient, TransportError, read_body
 from ..config import ListenerConfig
 from .challenges import Challenges
 from .pair import Pair, Request
@@ -122,10 +122,10 @@ class Client:
         self._nonce = ""
         headers = {"Content-Type": "application/jose+json"} if body else {}
         try:
-            async with self._http.open(method, url, headers=headers, body=body, seconds=_SECONDS) as answer:
+            async with self._http.stream(method, url, headers=headers, body=body, timeout=_SECONDS) as answer:
                 self._nonce = answer.headers.get("Replay-Nonce", "")
-                text = (await beginning(answer, LONGEST)).decode()
-        except NoAnswer as error:
+                text = (await read_body(answer, DEFAULT_MAX_BODY_BYTES)).decode()
+        except TransportError as error:
             raise AcmeError(f"{url}: {error}") from None
         content = orjson.loads(text) if answer.content_type.endswith("json") and text else text
         if answer.status >= 300:

@@ -8,7 +8,7 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from http.client import HTTPException, RemoteDisconnected
+from http.client import RemoteDisconnected
 from typing import TYPE_CHECKING, Any
 
 import orjson
@@ -19,8 +19,9 @@ from ...framework.base64text import decode
 from ...framework.certificates import new_key
 from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, StoreError
+from ...framework.http_client import TransportError
 from ...framework.jsontext import object_in
-from ...framework.small_request import send
+from ...framework.stdlib_http_client import StdlibHttpClient
 from ...framework.stored_record import stored_fields
 from ...framework.trust import client_context, present
 from ...storage.barrier import KEYRING
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _AGAIN = 2.0  # seconds between attempts
+_MAX_RESPONSE_BYTES = 64 << 10
 _REQUEST_SECONDS = 15.0
 
 _Opening = Callable[[SealCore], Awaitable[object]]
@@ -209,11 +211,16 @@ class Leader:
         try:
             async with asyncio.timeout(_REQUEST_SECONDS):
                 tls = await asyncio.to_thread(_context, self._target) if self.url.startswith("https:") else None
-                url = f"{self.url}/v1/sys/storage/raft/{path}"
-                response = await send("POST", url, orjson.dumps(body), tls, server_name=self._name)
-                answer = object_in(response.read()) or {}
-        except (HTTPException, OSError, ValueError) as error:
+                client = StdlibHttpClient(tls or "", server_name=self._name, proxies=False, short_wildcards=True)
+                response = await client.request(
+                    "POST", f"{self.url}/v1/sys/storage/raft/{path}", headers={"Content-Type": "application/json"},
+                    body=orjson.dumps(body), timeout=_REQUEST_SECONDS, max_body_bytes=_MAX_RESPONSE_BYTES, retries=None,
+                )  # fmt: skip
+        except TransportError as error:
+            raise StoreError(f"{self.url}: {_reason(error.cause or error)}") from None
+        except (OSError, ValueError) as error:
             raise StoreError(f"{self.url}: {_reason(error)}") from None
+        answer = object_in(response.body) or {}
         if response.status != 200:
             reasons = answer.get("errors") or [f"status {response.status}"]
             kind = Refused if response.status == Refused.status else StoreError
@@ -228,9 +235,11 @@ def _reason(error: Exception) -> str:
         return f"its certificate is not accepted ({error.verify_message}): is leader_ca_cert its CA?"
     if isinstance(error, ssl.SSLError):
         return f"no TLS connection ({error.reason or error}): if it speaks plain HTTP, write http://"
+    if isinstance(error, TimeoutError) and not error.errno:
+        return "it took too long"
     if isinstance(error, RemoteDisconnected):
         return "no HTTP answer: give the address of its API, not that for other nodes"
-    return getattr(error, "strerror", None) or str(error) or "it took too long"
+    return getattr(error, "strerror", None) or str(error)
 
 
 def _context(target: JoinTarget) -> ssl.SSLContext:

@@ -8,7 +8,6 @@ import os
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
-from http.client import HTTPException
 from urllib.parse import quote
 
 import orjson
@@ -16,10 +15,10 @@ import orjson
 from ... import VAULT_VERSION
 from ...framework import tasks
 from ...framework.errors import CaveauError, Unavailable
+from ...framework.http_client import TransportError
 from ...framework.jsontext import object_in
 from ...framework.pod import FOLDER, pod_file
-from ...framework.small_request import send
-from ...framework.trust import client_context
+from ...framework.stdlib_http_client import StdlibHttpClient
 from ..config import RegistrationConfig, join_address
 from ..core import Core
 
@@ -102,14 +101,15 @@ class Registration:
         url = f"https://{place}/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(pod, safe='')}"
         headers = {"Authorization": f"Bearer {token.strip()}", "Content-Type": "application/merge-patch+json"}
         body = orjson.dumps({"metadata": {"labels": labels}})
+        client = StdlibHttpClient(trusted, proxies=False, short_wildcards=True)
         try:
             async with asyncio.timeout(_SECONDS):
-                tls = await asyncio.to_thread(client_context, trusted)
-                answer = await send("PATCH", url, body, tls, headers=headers)
-                refusal = b"" if answer.status < 300 else answer.read()
-        except (HTTPException, OSError, ValueError) as error:
+                response = await client.request(
+                    "PATCH", url, headers=headers, body=body, timeout=_SECONDS, retries=None
+                )
+        except (TransportError, TimeoutError) as error:
             raise Unavailable(f"the API server cannot be reached: {str(error) or 'no answer in time'}") from None
-        if answer.status >= 300:
-            reason = str((object_in(refusal) or {}).get("message") or "no reason given")[:255]
-            raise Unavailable(f"the API server answered {answer.status}: {reason}")
+        if response.status >= 300:
+            reason = str((object_in(response.body) or {}).get("message") or "no reason given")[:255]
+            raise Unavailable(f"the API server answered {response.status}: {reason}")
         self._told = labels

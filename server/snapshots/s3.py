@@ -20,7 +20,7 @@ from ...clouds.aws.identity import OwnCredentials, has_role
 from ...clouds.aws.signature import EMPTY, Credentials, query_string, signed
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.http_client import HttpClient, NoAnswer, beginning
+from ...framework.http_client import HttpClient, TransportError, read_body
 from ...framework.records import dataclass
 from ...framework.retries import AwsRetries
 
@@ -124,8 +124,8 @@ class Bucket:
             while True:
                 async with (
                     aclosing(_read(body)) as data,
-                    http.open(
-                        method, url, headers=sent, body=data if body else None, seconds=_SECONDS, silence=_SILENT
+                    http.stream(
+                        method, url, headers=sent, body=data if body else None, timeout=_SECONDS, read_timeout=_SILENT
                     ) as answer,
                 ):
                     if answer.status < 300:
@@ -137,7 +137,7 @@ class Bucket:
                         refusal = _Denied if answer.status == 403 else StoreError
                         raise refusal(f"s3://{self.name}/{key}: {_refusal(answer.status, text)}")
                 await asyncio.sleep(pause)
-        except NoAnswer as error:
+        except TransportError as error:
             raise StoreError(f"s3://{self.name}/{key}: {error}") from None
         finally:
             await http.close()
@@ -201,7 +201,7 @@ def _refusal(status: int, answer: bytes) -> str:
 
 
 async def _whole(answer: ClientResponse) -> bytes:
-    text = await beginning(answer, _LONGEST + 1)
+    text = await read_body(answer, _LONGEST + 1)
     if len(text) > _LONGEST:
         raise StoreError("the bucket's answer is too long")
     return text

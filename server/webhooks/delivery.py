@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from ...framework.clock import moment
 from ...framework.errors import CaveauError, NotActive, Sealed
-from ...framework.http_client import HttpClient, NoAnswer
+from ...framework.http_client import HttpClient, TransportError
 from ...framework.tasks import wait_at_most
 from ..events.events import Event
 from ..events.subscription import Selection, path_names
@@ -165,13 +165,15 @@ class Delivery:
             return "it was disabled"
         headers = webhook.headers(id_, int(self._clock.time()), body)
         try:
-            status, _ = await self._http.ask("POST", webhook.url, headers=headers, body=body, seconds=_ANSWER_SECONDS)
-        except NoAnswer as error:
+            response = await self._http.request(
+                "POST", webhook.url, headers=headers, body=body, timeout=_ANSWER_SECONDS
+            )
+        except TransportError as error:
             return f"no answer: {error}"
-        if status == _GONE:
+        if response.status == _GONE:
             _log.warning("the webhook %s is disabled, because its receiver answered that it is gone", self.name)
             await self._disable()
-        return "" if 200 <= status < 300 else f"the receiver answered {status}"
+        return "" if 200 <= response.status < 300 else f"the receiver answered {response.status}"
 
     # Which events the webhook gets
 

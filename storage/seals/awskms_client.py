@@ -20,7 +20,7 @@ from ...clouds.aws.signature import Credentials, signed
 from ...clouds.own_credentials import Permission, check_recipients
 from ...framework.clock import SystemClock
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.http_client import NoAnswer
+from ...framework.http_client import TransportError
 from ...framework.jsontext import object_in
 from ...framework.messages import NOTHING
 from ...framework.retries import AwsRetries
@@ -80,16 +80,16 @@ class AwsKms:
             credentials, self._region, clock.time(), "POST", place.path, {}, headers, sha256(body).hexdigest(), "kms"
         )
         try:
-            status, text = await self._http.ask(
-                "POST", self._url, headers=sent, body=body, seconds=self._seconds,
+            response = await self._http.request(
+                "POST", self._url, headers=sent, body=body, timeout=self._seconds,
                 retries=partial(AwsRetries, repeatable=False),
             )  # fmt: skip
-        except NoAnswer as error:
+        except TransportError as error:
             raise StoreError(f"AWS KMS cannot be reached: {error}") from None
-        answer = object_in(text)
+        answer = object_in(response.body)
         if answer is None:
-            raise StoreError(f"AWS KMS answered {status} without a JSON object")
-        if status != 200:
+            raise StoreError(f"AWS KMS answered {response.status} without a JSON object")
+        if response.status != 200:
             code, reason = answer.get("__type"), answer.get("message") or answer.get("Message")
             # The lines after the first one repeat the request, including its session token
             raise Refused(str(code).rpartition("#")[2], str(reason).partition("\n")[0])

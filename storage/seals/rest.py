@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 
 from ...framework import base64text
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.http_client import HttpClient
+from ...framework.http_client import BaseHttpClient
 from ...framework.json_api import ApiError, NoToken
-from ...framework.small_request import SmallClient
+from ...framework.stdlib_http_client import StdlibHttpClient
 from ...framework.trust import certificates
 
 Answer = dict[str, Any]
@@ -31,10 +31,10 @@ class Transport(NamedTuple):
     """How requests are sent. ``client``: gets the certificates of authorities in PEM, and trusts those of the system if
     there are none. ``run``: waits in a thread until a coroutine has ended."""
 
-    client: Callable[[str], HttpClient] = SmallClient
+    client: Callable[[str], BaseHttpClient] = StdlibHttpClient
     run: Callable[[Coroutine[Any, Any, Answer]], Answer] = asyncio.run
 
-    def connected(self, *variables: str) -> HttpClient:
+    def connected(self, *variables: str) -> BaseHttpClient:
         """Return a client that trusts the certificates in the file that one of these environment variables names.
         Raises InvalidRequest."""
         file = next(filter(None, map(os.environ.get, variables)), "")

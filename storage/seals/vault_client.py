@@ -6,19 +6,21 @@ import asyncio
 import json
 import os
 import ssl
+import string
 import time
 from collections.abc import Mapping
-from http.client import HTTPException, HTTPResponse
+from http.client import IncompleteRead
 from typing import Any
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import quote, urljoin, urlsplit
 
 from ...framework.errors import InvalidRequest, StoreError
+from ...framework.http_client import Response, TransportError
 from ...framework.retries import Retries
-from ...framework.small_request import send
+from ...framework.stdlib_http_client import StdlibHttpClient
 from ...framework.trust import client_context
 
 _SECONDS = 10.0  # time limit for an answer
-_LONGEST = 1 << 20  # maximum size of an answer in bytes
+_NOT_VAULT = "the answer was cut short, or is not from a Vault server"
 _REDIRECTS = 3
 
 
@@ -44,7 +46,7 @@ class VaultClient:
             raise InvalidRequest("address is http://HOST:PORT or https://HOST:PORT")
         self._address, self._token, self._namespace = address.rstrip("/"), token, namespace
         self._context = (context or client_context()) if parts.scheme == "https" else None
-        self._server_name = server_name
+        self._http = StdlibHttpClient(self._context or "", server_name=server_name, proxies=False, short_wildcards=True)
 
     def ask(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
         """Return the answer to a request. ``path`` is below ``/v1/``.
@@ -52,14 +54,15 @@ class VaultClient:
         Raises StoreError, and Refused if the server answers with an error.
         """
         url = f"{self._address}/v1/{path}"
-        headers = {"X-Vault-Request": "true", "X-Vault-Token": self._token}
+        headers = {"Content-Type": "application/json", "X-Vault-Request": "true", "X-Vault-Token": self._token}
         if self._namespace:
             headers["X-Vault-Namespace"] = self._namespace
         try:
             redirects, retries = 0, Retries(_SECONDS)
             while True:
-                status, raw, location, retry_after = self._ask(method, url, body, headers)
-                pause = retries.pause(status, retry_after)  # a quota of the other server
+                response = self._send(method, url, body, headers)
+                status, location = response.status, response.headers.get("Location", "")
+                pause = retries.pause(status, response.headers.get("Retry-After", ""))  # the server's rate limit
                 if pause is not None:
                     time.sleep(pause)
                     continue
@@ -69,33 +72,37 @@ class VaultClient:
                 url = urljoin(url, location)
                 if self._context is not None and not url.startswith("https://"):
                     raise StoreError(f"{self._address} leads to an address without TLS")
-        except (OSError, ValueError, HTTPException) as error:
-            known = os.strerror(error.errno) if isinstance(error, ConnectionError) and error.errno else str(error)
-            raise StoreError(f"{self._address} cannot be reached: {known or type(error).__name__}") from None
+        except TransportError as error:
+            raise StoreError(self._describe(error.cause or error)) from None
+        except ValueError as error:  # a malformed Location header
+            raise StoreError(self._describe(error)) from None
         try:
-            answer = json.loads(raw) if raw else {}
+            answer = json.loads(response.body) if response.body else {}
         except ValueError:
             answer = None
         if not isinstance(answer, dict):
-            raise StoreError(f"{self._address}: the answer was cut short, or is not from a Vault server")
+            raise StoreError(f"{self._address}: {_NOT_VAULT}")
         if status >= 300:
             reasons = answer.get("errors")
             raise Refused(url, status, ", ".join(map(str, reasons)) if isinstance(reasons, list) else "no reason given")
         return answer
 
-    def _ask(
-        self, method: str, url: str, body: Mapping[str, Any] | None, headers: Mapping[str, str]
-    ) -> tuple[int, bytes, str, str]:
-        async def ask() -> HTTPResponse:
-            async with asyncio.timeout(_SECONDS):
-                return await send(
-                    method, url, b"" if body is None else json.dumps(body).encode(), self._context,
-                    server_name=self._server_name, headers=headers, longest=_LONGEST,
-                )  # fmt: skip
+    def _send(self, method: str, url: str, body: Mapping[str, Any] | None, headers: Mapping[str, str]) -> Response:
+        """Send one request and wait for its response. Raises TransportError."""
+        content = b"" if body is None else json.dumps(body).encode()
+        request = self._http.request(
+            method, quote(url, safe=string.punctuation), headers=headers, body=content, timeout=_SECONDS, retries=None
+        )
+        return asyncio.run(request)
 
-        try:
-            answer = asyncio.run(ask())
-        except TimeoutError:
-            raise TimeoutError(f"no complete answer within {_SECONDS:g} seconds") from None
-        location, retry_after = (answer.headers.get(name, "") for name in ("Location", "Retry-After"))
-        return answer.status, answer.read(_LONGEST), location, retry_after
+    def _describe(self, error: Exception) -> str:
+        """Return the error message for a request that got no complete response."""
+        if isinstance(error, IncompleteRead):
+            return f"{self._address}: {_NOT_VAULT}"
+        if isinstance(error, TimeoutError):
+            reason = f"no complete answer within {_SECONDS:g} seconds"
+        elif isinstance(error, ConnectionError) and error.errno:
+            reason = os.strerror(error.errno)
+        else:
+            reason = str(error) or type(error).__name__
+        return f"{self._address} cannot be reached: {reason}"

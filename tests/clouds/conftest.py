@@ -7,7 +7,7 @@ import os
 from typing import Any
 
 import pytest
-from caveau.framework.http_client import HttpClient, NoAnswer
+from caveau.framework.http_client import HttpClient, Response, TransportError
 from caveau.tests.auth.loopback import only_loopback
 
 _PREFIXES = ("AWS_", "AZURE_", "CLOUDSDK_", "GCE_", "GOOGLE_", "IDENTITY_", "IMDS_", "MSI_")
@@ -20,12 +20,12 @@ class Asked(HttpClient):
         super().__init__()
         self.answers, self.seen = answers, []
 
-    async def ask(self, method, url, *, headers, body=None, **more):
+    async def request(self, method, url, *, headers, body=None, **more):
         self.seen.append((method, url, headers))
         answer = self.answers[max((part for part in self.answers if part in url), key=len)]
         if answer is None:
-            raise NoAnswer("no answer in time")
-        return 200, (answer if isinstance(answer, str) else json.dumps(answer)).encode()
+            raise TransportError("no answer in time")
+        return Response(200, (answer if isinstance(answer, str) else json.dumps(answer)).encode())
 
 
 @pytest.fixture(autouse=True)

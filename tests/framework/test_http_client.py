@@ -39,7 +39,7 @@ async def test_cookies_are_not_sent_with_later_requests(service, monkeypatch):
     port, cookies = service
     client = HttpClient()
     for _ in range(2):
-        await client.ask("GET", f"http://localhost:{port}/")
+        await client.request("GET", f"http://localhost:{port}/")
     await client.close()
     assert cookies == [None, None]
 
@@ -56,8 +56,10 @@ async def test_credentials_in_the_home_directory_are_not_sent(authorized, tmp_pa
     await asyncio.to_thread((tmp_path / "netrc").write_text, "default login caveau password s3cret\n")
     monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
     client = HttpClient()
-    assert await client.ask("GET", authorized) == (200, b"null")
-    assert await client.ask("GET", authorized, headers={"Authorization": "Bearer t"}) == (200, b'["Bearer t"]')
+    response = await client.request("GET", authorized)
+    assert (response.status, response.body) == (200, b"null")
+    response = await client.request("GET", authorized, headers={"Authorization": "Bearer t"})
+    assert (response.status, response.body) == (200, b'["Bearer t"]')
     await client.close()
 
 
@@ -79,6 +81,7 @@ def busy():
 async def test_a_service_that_gets_too_many_requests_is_asked_again(busy):
     url, bodies = busy
     client = HttpClient()
-    assert await client.ask("POST", url, body=b"x") == (200, b'{"bodies": 3}')
+    response = await client.request("POST", url, body=b"x")
+    assert (response.status, response.body) == (200, b'{"bodies": 3}')
     assert bodies == [b"x"] * 3
     await client.close()

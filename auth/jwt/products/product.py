@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 from ....framework import Field, Params
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, ServiceFailed
-from ....framework.http_client import HttpClient, NoAnswer
+from ....framework.http_client import HttpClient, Response, TransportError
 from ....framework.jsontext import object_in
 from ....framework.messages import NOTHING
 from ....framework.server_files import ServerFiles
@@ -44,10 +44,10 @@ class Product:
     async def close(self) -> None:
         await self.client.close()
 
-    async def fetch(self, client: HttpClient, url: str) -> tuple[int, bytes]:
+    async def fetch(self, client: HttpClient, url: str) -> Response:
         """Fetch the discovery document or the keys. ``client``: one with the settings for the issuer. Raises
-        NoAnswer."""
-        return await client.ask("GET", url, headers={"Accept": DOCUMENTS}, redirects=_REDIRECTS)
+        TransportError."""
+        return await client.request("GET", url, headers={"Accept": DOCUMENTS}, max_redirects=_REDIRECTS)
 
     async def credentials(self, url: str) -> Mapping[str, str]:
         """Return the parameters with which this server proves its identity to the endpoint ``url``, if it does so
@@ -71,12 +71,12 @@ class Product:
         if kind:
             headers["Content-Type"] = kind
         try:
-            status, raw = await self.client.ask(method, url, headers=headers, body=body)
-        except NoAnswer as error:
+            response = await self.client.request(method, url, headers=headers, body=body)
+        except TransportError as error:
             raise ServiceFailed(f"{_FAILED}: {error}", temporary=True) from None
-        answer = object_in(raw)
-        if answer is None or status != 200:
-            raise InvalidRequest(f"{_FAILED}: " + ("no JSON object" if answer is None else f"status {status}"))
+        answer = object_in(response.body)
+        if answer is None or response.status != 200:
+            raise InvalidRequest(f"{_FAILED}: " + ("no JSON object" if answer is None else f"status {response.status}"))
         return answer
 
 

@@ -8,7 +8,7 @@ from ssl import SSLContext
 from typing import Any
 
 from ....framework.errors import InvalidRequest
-from ....framework.http_client import SECONDS, HttpClient, NoAnswer
+from ....framework.http_client import DEFAULT_TIMEOUT_SECONDS, HttpClient, TransportError
 from ....framework.jsontext import loads
 from ....framework.retries import Retries
 from . import DatabaseFailed, Refused
@@ -32,7 +32,7 @@ class HttpApi:
 
     def __init__(
         self, kind: str, tls: SSLContext | None, host: str, port: int, path: str = "", *, server_name: str = "",
-        seconds: float = SECONDS, retries: type[Retries] = Retries,
+        seconds: float = DEFAULT_TIMEOUT_SECONDS, retries: type[Retries] = Retries,
     ) -> None:  # fmt: skip
         from yarl import URL  # takes long to import
 
@@ -53,22 +53,22 @@ class HttpApi:
         if body is not None:
             headers["Content-Type"] = content_type
         try:
-            status, raw = await self._client.ask(
-                method, self._url + path, headers=headers, body=body, seconds=self._seconds, retries=self._retries
+            response = await self._client.request(
+                method, self._url + path, headers=headers, body=body, timeout=self._seconds, retries=self._retries
             )
-        except NoAnswer as error:
+        except TransportError as error:
             raise DatabaseFailed(f"{self.name}: {error}") from None
-        if status == _UNAUTHORIZED:
-            raise WrongPassword(f"{self.name}: status {status}: the user or the password is wrong")
+        if response.status == _UNAUTHORIZED:
+            raise WrongPassword(f"{self.name}: status {response.status}: the user or the password is wrong")
         try:
-            answer = loads(raw) if raw else {}
+            answer = loads(response.body) if response.body else {}
         except ValueError:
             answer = None
         if not isinstance(answer, dict):
-            if status >= _ERRORS:
-                return status, {}
-            raise DatabaseFailed(f"{self.name}: the answer has the status {status}, and is not a JSON object")
-        return status, answer
+            if response.status >= _ERRORS:
+                return response.status, {}
+            raise DatabaseFailed(f"{self.name}: the answer has the status {response.status}, and is not a JSON object")
+        return response.status, answer
 
     def failed(self, status: int, answer: Mapping[str, Any], text: str) -> DatabaseFailed:
         """Return the exception for an answer that reports an error. Without JSON, it may come from a proxy that has

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from urllib.parse import urlencode
 
 from ....framework import Field
-from ....framework.http_client import SECONDS
+from ....framework.http_client import DEFAULT_TIMEOUT_SECONDS
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import SECONDS as DURATION
 from . import NO_CREDENTIAL, Credential, DatabaseServer, Refused
@@ -50,7 +50,9 @@ class InfluxDb(DatabaseServer):
         self._root = RootUser(given.username, given.password)
         self.warnings = bundle_warnings(given)
         tls = bundle_context(given)
-        self._api = HttpApi("InfluxDB", tls, given.host, given.port, seconds=given.connect_timeout or SECONDS)
+        self._api = HttpApi(
+            "InfluxDB", tls, given.host, given.port, seconds=given.connect_timeout or DEFAULT_TIMEOUT_SECONDS
+        )
 
     async def verify(self) -> None:
         await self._run(fill(_FIND, {"username": self._root.name}, INFLUXQL))  # needs the rights of an admin

@@ -18,7 +18,7 @@ from urllib.parse import SplitResult, quote, urljoin, urlsplit
 from cryptography import x509
 
 from ....framework.base64text import for_url
-from ....framework.http_client import HttpClient, NoAnswer, beginning
+from ....framework.http_client import HttpClient, TransportError, read_body
 from ..signing_requests import DAMAGED
 from .network import Network
 from .problems import ConnectionFailed, IncorrectResponse, TlsFailed
@@ -72,11 +72,11 @@ async def _get(target: SplitResult, addresses: Iterable[str]) -> tuple[int, str,
     http = HttpClient(_unverified(), server_name=target.hostname or "", proxies=False)
     try:
         for address in addresses:
-            with contextlib.suppress(NoAnswer):
+            with contextlib.suppress(TransportError):
                 url = f"{target.scheme}://{_host(address)}:{port}{path}"
-                async with http.open("GET", url, headers=headers) as answer:
+                async with http.stream("GET", url, headers=headers) as answer:
                     location = answer.headers.get("Location", "") if 300 <= answer.status < 400 else ""
-                    return answer.status, location, await beginning(answer, _LONGEST + 1)
+                    return answer.status, location, await read_body(answer, _LONGEST + 1)
     finally:
         await http.close()
     raise ConnectionFailed(f"{target.hostname} does not answer by {target.scheme} at port {port}")

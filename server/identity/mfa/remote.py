@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ....framework.http_client import HttpClient, NoAnswer
+from ....framework.http_client import HttpClient, TransportError
 
 ANSWER_SECONDS = 15
 PUSH_SECONDS = 50  # how long a user has to confirm; most clients wait a minute for an answer
@@ -20,8 +20,9 @@ async def call(
     """Send a request, and return the status and body of the answer. Raises Refused if there is none."""
     client = HttpClient()
     try:
-        return await client.ask(method, url, headers=headers, body=body, seconds=seconds)
-    except NoAnswer as error:
+        response = await client.request(method, url, headers=headers, body=body, timeout=seconds)
+        return response.status, response.body
+    except TransportError as error:
         raise Refused(f"no answer from the MFA provider: {error}") from None
     finally:
         await client.close()

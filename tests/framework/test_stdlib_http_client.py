@@ -9,15 +9,19 @@ import socket
 import socketserver
 import ssl
 import threading
-from http.client import HTTPException
 
 import pytest
 import uvloop
-from caveau.framework.http_client import NoAnswer
-from caveau.framework.small_request import SmallClient, send
+from caveau.framework.http_client import TransportError
+from caveau.framework.stdlib_http_client import StdlibHttpClient
 from caveau.framework.trust import client_context
 from caveau.tests.server.conftest import Authority
 from caveau.tests.storage.seals.keepers import Refusal, answering, http_answer, serving
+
+
+def fetch(client, method, url, **options):
+    response = asyncio.run(client.request(method, url, **options))
+    return response.status, response.body
 
 
 @contextlib.contextmanager
@@ -62,15 +66,15 @@ def test_through_a_proxy(secure, monkeypatch):
     with proxy() as (address, heads):
         monkeypatch.setenv("https_proxy", f"http://ann:s3cret@{address}")
         monkeypatch.setenv("no_proxy", "")
-        found = asyncio.run(SmallClient(trusted).ask("POST", f"https://{place}/a?b=c", body=b"x"))
+        found = fetch(StdlibHttpClient(trusted), "POST", f"https://{place}/a?b=c", body=b"x")
     assert found == (200, b'["POST", "/a?b=c", "x"]')
     assert heads[0].startswith(f"CONNECT {place} ")
     assert "Proxy-Authorization: Basic YW5uOnMzY3JldA==" in heads[0].replace("proxy-a", "Proxy-A")
 
 
 def test_other_authorities_are_not_trusted(secure):
-    with pytest.raises(NoAnswer, match=r"self-signed certificate|unable to get local issuer"):
-        asyncio.run(SmallClient().ask("GET", f"https://{secure[0]}/"))
+    with pytest.raises(TransportError, match=r"self-signed certificate|unable to get local issuer"):
+        fetch(StdlibHttpClient(), "GET", f"https://{secure[0]}/")
 
 
 @pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
@@ -78,11 +82,12 @@ def test_a_pod_of_the_vault_chart_is_known_by_the_wildcard_of_its_service(secure
     place, trusted = secure
 
     async def ask(name):
-        return (await send("GET", f"https://{place}/a", b"x", client_context(trusted), server_name=name)).read()
+        client = StdlibHttpClient(client_context(trusted), server_name=name, short_wildcards=True)
+        return (await client.request("GET", f"https://{place}/a", body=b"x")).body
 
     with asyncio.Runner(loop_factory=loop) as runner:
         assert runner.run(ask("vault-0.vault-internal")) == b'["GET", "/a", "x"]'
-        with pytest.raises(ssl.SSLCertVerificationError, match=r"not valid for 'vault-0\.vault'"):
+        with pytest.raises(TransportError, match=r"not valid for 'vault-0\.vault'"):
             runner.run(ask("vault-0.vault"))
 
 
@@ -91,28 +96,64 @@ def test_errors_and_redirects_are_answers():
         raise Refusal(302 if request.path == "/moved" else 404, {"no": 1}, {"Location": "/elsewhere"})
 
     with serving(answer) as place:
-        assert asyncio.run(SmallClient().ask("GET", f"http://{place}/moved")) == (302, b'{"no": 1}')
-        assert asyncio.run(SmallClient().ask("GET", f"http://{place}/none")) == (404, b'{"no": 1}')
+        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/moved") == (302, b'{"no": 1}')
+        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/none") == (404, b'{"no": 1}')
 
 
 def test_an_answer_that_is_cut_short_is_none():
     with answering(http_answer("200 OK", '{"a": ', missing=40)) as place:
-        with pytest.raises(NoAnswer, match="cut short"):
-            asyncio.run(SmallClient().ask("GET", f"http://{place}/"))
-        assert asyncio.run(SmallClient().ask("GET", f"http://{place}/", longest=3)) == (200, b'{"a')
+        with pytest.raises(TransportError, match="cut short"):
+            fetch(StdlibHttpClient(), "GET", f"http://{place}/")
+        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/", max_body_bytes=3) == (200, b'{"a')
 
 
 def test_a_header_value_cannot_add_headers():
     received = []
     with serving(lambda request, body: received.append(request.headers["X-Name"])) as place:
-        for value in ("a\r\nX-Injected: 1", "a\nX-Injected: 1", "a\rb", "a\0b"):
-            with pytest.raises(ValueError, match="line break"):
-                asyncio.run(send("GET", f"http://{place}/", b"", headers={"X-Name": value}))
-        asyncio.run(send("GET", f"http://{place}/", b"", headers={"X-Name": "from a file\n"}))
+        for value in ("a\r\nX-Injected: 1", "a\nX-Injected: 1", "a\rb", "a\r\n b", "a\0b"):
+            with pytest.raises(TransportError, match="line break"):
+                fetch(StdlibHttpClient(), "GET", f"http://{place}/", headers={"X-Name": value})
+        fetch(StdlibHttpClient(), "GET", f"http://{place}/", headers={"X-Name": "from a file\n"})
     assert received == ["from a file"]
 
 
 @pytest.mark.parametrize("banner", [b"SSH-2.0-private\r\n", b"HTTP/private 200 OK\r\n\r\n"])
 def test_the_response_of_another_kind_of_service_is_not_quoted(banner):
-    with answering(banner) as place, pytest.raises(HTTPException, match=r"^the response is not HTTP$"):
-        asyncio.run(send("GET", f"http://{place}/", b""))
+    with answering(banner) as place, pytest.raises(TransportError, match=r"^the response is not HTTP$"):
+        fetch(StdlibHttpClient(), "GET", f"http://{place}/")
+
+
+def test_proxies_can_be_ignored(secure, monkeypatch):
+    place, trusted = secure
+    with proxy() as (address, heads):
+        monkeypatch.setenv("https_proxy", f"http://{address}")
+        monkeypatch.setenv("no_proxy", "")
+        assert fetch(StdlibHttpClient(trusted, proxies=False), "GET", f"https://{place}/")[0] == 200
+    assert heads == []
+
+
+def test_header_values_are_sent_as_utf8():
+    with serving(lambda request, body: request.headers["X-Name"].encode("latin-1")) as place:
+        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/", headers={"X-Name": "équipe/組"})[1] == (
+            "équipe/組".encode()
+        )
+
+
+def test_only_http_urls_are_opened(tmp_path):
+    (tmp_path / "file").write_text("private")
+    with pytest.raises(TransportError, match="unknown url type"):
+        fetch(StdlibHttpClient(), "GET", (tmp_path / "file").as_uri())
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_cancelling_a_request_closes_its_connection(scheme):
+    connections = asyncio.Queue()
+    async with await asyncio.start_server(lambda *streams: connections.put_nowait(streams), "127.0.0.1", 0) as server:
+        url = f"{scheme}://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+        client = StdlibHttpClient(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), proxies=False)
+        request = asyncio.create_task(client.request("GET", url, timeout=3600))
+        reader, writer = await connections.get()
+        await reader.readexactly(1)
+        request.cancel()
+        await reader.read()  # returns when the client has closed the connection
+        writer.close()

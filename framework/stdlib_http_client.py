@@ -1,0 +1,188 @@
+"""An HTTP client on the standard library, for the occasional requests of a server that needs no other client.
+
+Raft joins, auto-unseal and Kubernetes service registration use it, because aiohttp's client takes a tenth of a second
+to import and 11 of 50 MB from then on. Everything else uses ``HttpClient``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import threading
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import cached_property, partial
+from http.client import (
+    BadStatusLine,
+    HTTPConnection,
+    HTTPException,
+    HTTPResponse,
+    IncompleteRead,
+    RemoteDisconnected,
+    UnknownProtocol,
+)
+from ssl import SSLContext
+from typing import Any
+from urllib.error import URLError
+from urllib.parse import urlsplit
+from urllib.request import AbstractHTTPHandler, OpenerDirector, ProxyHandler, Request, UnknownHandler
+
+from multidict import CIMultiDict
+
+from .http_client import BaseHttpClient, Response, TransportError, describe_error
+from .trust import accept_short_wildcards, client_context
+
+
+class StdlibHttpClient(BaseHttpClient):
+    """A client on ``urllib``. Each request has its own connection and thread, so event loops can share a client.
+
+    The arguments are those of ``HttpClient``. ``short_wildcards``: accept certificates for names such as
+    ``*.vault-internal``, as Go does. This modifies the TLS context.
+    """
+
+    def __init__(
+        self, trusted: str | SSLContext = "", *, server_name: str = "", proxies: bool = True,
+        short_wildcards: bool = False,
+    ) -> None:  # fmt: skip
+        self._trusted, self._server_name = trusted, server_name
+        self._proxies, self._short_wildcards = proxies, short_wildcards
+
+    @cached_property
+    def _tls(self) -> SSLContext:
+        return client_context(self._trusted) if isinstance(self._trusted, str) else self._trusted
+
+    def _tls_for(self, server_name: str) -> SSLContext:
+        """Return the TLS context for a server. It is created on first use, because the system's CAs take memory."""
+        if self._short_wildcards:
+            accept_short_wildcards(self._tls, server_name)
+        return self._tls
+
+    async def _send(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float, max_body_bytes: int
+    ) -> Response:
+        canceller = _Canceller()
+        result: Future[Response] = Future()
+        result.set_running_or_notify_cancel()  # from now on, only the thread completes it
+
+        def run() -> None:
+            try:
+                request = Request(url, body, _encode_headers(headers), method=method)  # noqa: S310 # only HTTP handlers
+                result.set_result(self._send_blocking(request, timeout, max_body_bytes, canceller))
+            except Exception as error:
+                result.set_exception(error)
+
+        # A name lookup or a connection attempt cannot be interrupted. In the event loop's executor, unreachable hosts
+        # would occupy the threads that other work needs, and would delay the exit of the process.
+        threading.Thread(target=run, name="http request", daemon=True).start()
+        try:
+            async with asyncio.timeout(timeout):
+                return await asyncio.wrap_future(result)
+        except (OSError, HTTPException, ValueError) as error:
+            raise _transport_error(error) from None
+        finally:
+            canceller.cancel()
+
+    def _send_blocking(self, request: Request, timeout: float, max_body_bytes: int, canceller: _Canceller) -> Response:
+        """Send a request with an opener that has no handlers for redirects and error statuses."""
+        opener = OpenerDirector()
+        if self._proxies:
+            opener.add_handler(ProxyHandler())
+        opener.add_handler(_Handler(self._tls_for, self._server_name, canceller))
+        opener.add_handler(UnknownHandler())
+        with opener.open(request, timeout=timeout) as response:
+            body = response.read(max_body_bytes)
+            if response.length and len(body) < max_body_bytes:  # read() with a size does not check this itself
+                raise IncompleteRead(b"", response.length)
+            return Response(response.status, body, CIMultiDict(response.headers.items()))
+
+
+class _Canceller:
+    """Lets the event loop abort a request that is blocked in its thread.
+
+    A socket's own timeout applies to each read, so it would never stop a server that sends one byte at a time.
+    """
+
+    def __init__(self) -> None:
+        self._cancelled = False
+        self._sockets: list[socket.socket] = []  # at most one; pop() gives it to exactly one thread, without a lock
+
+    def register(self, connected: socket.socket) -> None:
+        """Remember the request's socket. Raises TimeoutError if the request was cancelled while it was connecting."""
+        self._sockets.append(connected.dup())  # TLS takes over the original, and the thread may close it at any time
+        if self._cancelled:  # checked after the append, so that a concurrent cancel() cannot miss the socket
+            self.cancel()
+            raise TimeoutError
+
+    def cancel(self) -> None:
+        """Shut down the connection, which makes pending reads and writes fail."""
+        self._cancelled = True
+        with suppress(IndexError, OSError), self._sockets.pop() as connected:
+            connected.shutdown(socket.SHUT_RDWR)
+
+
+class _Connection(HTTPConnection):
+    """A connection that can be cancelled, and that verifies the TLS certificate for ``server_name``."""
+
+    def __init__(
+        self, host: str, *, tls: SSLContext | None, server_name: str, canceller: _Canceller, **options: Any
+    ) -> None:
+        self.default_port = 80 if tls is None else 443
+        super().__init__(host, **options)
+        self._tls, self._server_name, self._canceller = tls, server_name, canceller
+
+    def connect(self) -> None:
+        super().connect()  # includes the tunnel through a proxy
+        self._canceller.register(self.sock)
+        if self._tls is not None:
+            self.sock = self._tls.wrap_socket(self.sock, server_hostname=self._server_name)
+
+
+class _Handler(AbstractHTTPHandler):
+    """Makes urllib use ``_Connection`` for one request."""
+
+    http_request = https_request = AbstractHTTPHandler.do_request_
+
+    def __init__(self, tls_for: Callable[[str], SSLContext], server_name: str, canceller: _Canceller) -> None:
+        super().__init__()
+        self._tls_for, self._server_name, self._canceller = tls_for, server_name, canceller
+
+    def http_open(self, request: Request) -> HTTPResponse:
+        return self.do_open(partial(_Connection, tls=None, server_name="", canceller=self._canceller), request)
+
+    def https_open(self, request: Request) -> HTTPResponse:
+        # A plain HTTP request also gets here if its proxy has an https:// URL. The TLS peer is then the proxy.
+        url = urlsplit(request.full_url)
+        name = (self._server_name or url.hostname) if url.scheme == "https" else urlsplit(f"//{request.host}").hostname
+        tls = self._tls_for(name or "")
+        return self.do_open(partial(_Connection, tls=tls, server_name=name or "", canceller=self._canceller), request)
+
+
+def _encode_headers(headers: Mapping[str, str]) -> dict[str, str]:
+    """Strip header values, and make ``http.client`` send them as UTF-8. Raises ValueError for control characters.
+
+    ``http.client`` has a similar check, but it allows folded lines, and its message quotes the value, such as a token.
+    """
+    stripped = {name: value.strip() for name, value in headers.items()}
+    if any(character in name + value for name, value in stripped.items() for character in "\r\n\0"):
+        raise _InvalidHeader("a header contains a line break or a zero byte")
+    return {name: value.encode().decode("latin-1") for name, value in stripped.items()}
+
+
+class _InvalidHeader(ValueError):
+    """A request header cannot be sent. The message does not contain its value."""
+
+
+def _transport_error(error: Exception) -> TransportError:
+    """Convert an exception from urllib."""
+    if isinstance(error, URLError):
+        if not isinstance(error.reason, OSError):
+            return TransportError(str(error.reason))
+        error = error.reason
+    if isinstance(error, IncompleteRead) and error.expected:
+        return TransportError(f"the answer was cut short ({error.expected} more expected)", error)
+    if isinstance(error, BadStatusLine | UnknownProtocol) and not isinstance(error, RemoteDisconnected):
+        return TransportError("the response is not HTTP")  # the exception quotes what another kind of service has sent
+    if isinstance(error, _InvalidHeader):
+        return TransportError(str(error))
+    return TransportError(describe_error(error), error)
