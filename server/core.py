@@ -7,7 +7,7 @@ import contextlib
 import logging
 import secrets
 import uuid
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -41,6 +41,7 @@ from .cluster.role import Role
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
 from .logins.lockout import Lockout
+from .namespaces.server import IntentHolder, ServerHooks
 from .requests.quotas import QUOTA_KEYS, Quotas
 from .requests.request import Incoming, UnderWay, new_request_id
 from .seal.generate_root import GenerateRoot
@@ -61,6 +62,7 @@ if TYPE_CHECKING:
     from .cluster.cluster import Cluster
     from .config import ServerConfig
     from .http.listeners import Listener
+    from .mounts.layout import Namespace
     from .namespaces.namespaces import Namespaces
     from .namespaces.tenant import Tenant
     from .pipeline.pipeline import Pipeline
@@ -180,9 +182,8 @@ class Core:
                 self.role.join(raft)
         else:
             self.role = role(self)
-        self.holder = self.role.node or (str(uuid.uuid4()) if isinstance(physical, ExclusiveStore) else "")
-        """Identifies this server as the owner of its intents. Empty if no other server can use the store."""
-        self.intents: set[str] = set()  # ids of intents whose requests are in progress, even after sealing
+        holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, ExclusiveStore) else "")
+        self._intent_holder = IntentHolder(holder_id, set())
         gauges.register(self)
 
     @property
@@ -313,17 +314,24 @@ class Core:
         """Load the stored data, and use it to answer requests from now on. ``active``: whether this is the node that
         writes. Call this with the seal's lock held."""
         await asyncio.to_thread(import_module, ".unsealed", __package__)  # takes long
-        from .unsealed import IdentityEngine, Namespaces, Pipeline, TokenAuth, Webhooks, system
+        from .unsealed import ClientCounter, IdentityEngine, Namespaces, Pipeline, TokenAuth, Webhooks, system
 
-        self.own_engines = {
-            "identity": IdentityEngine,
-            "system": lambda context: system.build(context, self),
-            "token": TokenAuth,
-            **self.own_engines,
-        }
+        self.own_engines.setdefault("identity", IdentityEngine)
+        self.own_engines.setdefault("system", lambda context: system.build(context, self))
+        self.own_engines.setdefault("token", TokenAuth)
         cache = 0 if self.config.disable_cache else self.config.cache_size * 128  # 16 MiB by default
         store = Store(self.physical, self.seal.barrier, cache, self.metrics, follows=not active)
-        namespaces = Namespaces(self, self.seal.barrier, store, active=active)
+        namespaces = Namespaces(
+            self.seal.barrier,
+            store,
+            active=active,
+            node_id=self.role.node,
+            clock=self.clock,
+            metrics=self.metrics,
+            current=self,
+            hooks=self._namespace_hooks(),
+            intent_holder=self._intent_holder,
+        )
         webhooks = Webhooks(namespaces) if active else None
         self.role.tell(store)
         if self.role.forwards:
@@ -350,7 +358,11 @@ class Core:
             raise
         # No ``await`` until all of this is in use: requests could change data that was read but is not used yet.
         old, self.namespaces = self.namespaces, namespaces
-        self.tenant, self.pipeline = namespaces.root, Pipeline(namespaces)
+        namespaces.in_service = True
+        if old is not None:
+            old.in_service = False
+        clients = ClientCounter(namespaces, lambda: self.client_counting)
+        self.tenant, self.pipeline = namespaces.root, Pipeline(namespaces, self.audit, clients, self.is_public_status)
         self.on_role(namespaces)
         self.webhooks = webhooks
         if webhooks is not None:  # this is the active node
@@ -361,6 +373,44 @@ class Core:
             self.anomalies.begin(store, active=active)
         if old is not None:
             await old.close(NotActive)
+
+    def _namespace_hooks(self) -> ServerHooks:
+        """Create the calls from the namespaces to this server. Each looks up the pipeline or the webhooks when it is
+        called, so that a request which outlasts a seal or a change of role cannot use the discarded ones."""
+
+        async def handle(incoming: Incoming) -> Response:
+            return await self.handle(incoming)
+
+        def handle_subrequest(incoming: Incoming) -> Awaitable[Response]:
+            if self.pipeline is None:
+                raise Sealed
+            return self.pipeline.handle(incoming)
+
+        def count_certificate_client(namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
+            if self.client_counting.on and self.pipeline is not None:
+                self.pipeline.clients.note_certificate(namespace, accessor, names)
+
+        def webhooks_owned_by(namespace: Namespace, entity_ids: set[str]) -> list[str]:
+            assert self.webhooks is not None  # only the active node writes
+            return self.webhooks.owned_by(namespace, entity_ids)
+
+        async def delete_webhooks(namespace: Namespace) -> None:
+            if self.webhooks is not None:  # otherwise they are deleted when they are loaded
+                await self.webhooks.end_with(namespace)
+
+        def request_client_certificates() -> None:
+            for listener in self.listeners:
+                listener.ask_for_certificates()
+
+        return ServerHooks(
+            handle=handle,
+            handle_subrequest=handle_subrequest,
+            count_certificate_client=count_certificate_client,
+            webhooks_owned_by=webhooks_owned_by,
+            delete_webhooks=delete_webhooks,
+            request_client_certificates=request_client_certificates,
+            own_engines=self.own_engines,
+        )
 
     async def _close(self) -> None:
         was_open = self.namespaces is not None
@@ -375,6 +425,8 @@ class Core:
         self.on_role(None)
         namespaces, self.tenant, self.namespaces, self.pipeline = self.namespaces, None, None, None
         self.webhooks = None
+        if namespaces is not None:
+            namespaces.in_service = False
         for setting in self.settings:
             setting.discard(self)
         await self._stop_background()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from .clients.counter import ClientCounter
 from .identity.engine import IdentityEngine
 from .logins.token_auth import TokenAuth
 from .namespaces.namespaces import Namespaces
@@ -9,4 +10,4 @@ from .pipeline.pipeline import Pipeline
 from .sys import system
 from .webhooks.webhooks import Webhooks
 
-__all__ = ["IdentityEngine", "Namespaces", "Pipeline", "TokenAuth", "Webhooks", "system"]
+__all__ = ["ClientCounter", "IdentityEngine", "Namespaces", "Pipeline", "TokenAuth", "Webhooks", "system"]

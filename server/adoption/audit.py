@@ -23,7 +23,7 @@ async def take_audit_devices(root: OldNamespace) -> None:
             options = {name: str(value) for name, value in (device.get("options") or {}).items()}
             given = AuditConfig(type=device["type"], path=device["path"], options=options)
             try:
-                works = await asyncio.to_thread(_works, replace(root.tenant.core.config, audits=(given,)))
+                works = await asyncio.to_thread(_works, replace(root.tenant.current.config, audits=(given,)))
             except ConfigError as error:
                 root.leave(place, str(error))
                 continue

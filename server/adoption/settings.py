@@ -35,7 +35,7 @@ _PLUGINS = "core/plugin-catalog/"
 async def take_settings(root: OldNamespace) -> None:
     entries: dict[str, bytes] = {}
     if (cluster := root.json("core/cluster/local/info")) and cluster.get("id"):
-        name = root.tenant.core.config.cluster_name or cluster["name"]
+        name = root.tenant.current.config.cluster_name or cluster["name"]
         entries[CLUSTER_KEY] = orjson.dumps({"cluster_name": name, "cluster_id": cluster["id"]})
     if (cors := root.json("sys/config/cors")) and cors.get("enabled"):
         own = tuple(name for name in cors.get("allowed_headers") or () if name not in HEADERS)
@@ -155,6 +155,6 @@ async def take_lockouts(old: OldNamespace) -> None:
         accessor, _, name = key.removeprefix("root/").partition("/")  # Vault has the id of the namespace before it
         last = old.json(f"core/login/lockedUsers/{key}")
         if name and accessor in mounts and last is not None:
-            await old.tenant.core.lockout.lock(old.tenant, mounts[accessor], name, float(last))
+            await old.tenant.current.lockout.lock(old.tenant, mounts[accessor], name, float(last))
             taken += 1
     old.took("sys/locked-users", taken)

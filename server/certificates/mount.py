@@ -117,7 +117,7 @@ async def _sign(tenant: Tenant, path: str, request: Request, key: str) -> Pair:
         remote_address="127.0.0.1",
         also_store=lambda view, answer: view.put(key, _answered(request, answer).pem),
     )
-    return _answered(request, await tenant.core.handle(incoming))
+    return _answered(request, await tenant.hooks.handle(incoming))
 
 
 def _answered(request: Request, answer: Response) -> Pair:

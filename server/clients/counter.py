@@ -10,7 +10,7 @@ import asyncio
 import hashlib
 import logging
 from base64 import b64encode
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -22,6 +22,7 @@ from ..namespaces.namespaces import Namespaces
 from ..requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY
 from ..tokens.entry import ROOT_POLICY, TokenEntry
 from . import ledger
+from .config import ClientCounting
 from .ledger import Client, Kind, later, month_of, start_of
 
 _log = logging.getLogger(__name__)
@@ -36,8 +37,8 @@ _NOT_CLIENTS: Final = frozenset({ROOT_POLICY, WRAPPING_POLICY, CONTROL_POLICY})
 
 
 class ClientCounter:
-    def __init__(self, namespaces: Namespaces) -> None:
-        self._core, self._namespaces = namespaces.core, namespaces
+    def __init__(self, namespaces: Namespaces, current_config: Callable[[], ClientCounting]) -> None:
+        self._namespaces, self._clock, self._current_config = namespaces, namespaces.clock, current_config
         self._seen: set[_Who] = set()
         self._ends = 0.0  # when the month ends, in seconds since the epoch
         self._new: list[Client | tuple[TokenEntry, float]] = []  # not stored yet; tokens with the time of the request
@@ -47,6 +48,10 @@ class ClientCounter:
             namespaces.on_close.append(self._close)
             self._tasks.begin(self._forget_regularly(), "forget clients")
 
+    @property
+    def enabled(self) -> bool:
+        return self._current_config().on
+
     async def _close(self) -> None:
         await self.save()
         await tasks.end(*self._tasks)
@@ -55,11 +60,11 @@ class ClientCounter:
         """Count the client of a permitted request. Unless it has to be answered ``here``, raises NeedsLeader on a node
         that is not active if the client may be new."""
         who = token.entity_id or token.policies, token.namespace
-        if who not in self._seen or self._core.clock.time() >= self._ends:
+        if who not in self._seen or self._clock.time() >= self._ends:
             self._first(who, token, here=here)
 
     def _first(self, who: _Who, token: TokenEntry, *, here: bool) -> None:
-        now, active = self._core.clock.time(), self._namespaces.active
+        now, active = self._clock.time(), self._namespaces.active
         if now >= self._ends or len(self._seen) >= _MOST:
             self._seen.clear()
             self._ends = start_of(later(month_of(now), 1))
@@ -74,7 +79,7 @@ class ClientCounter:
 
     def note_certificate(self, namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
         """Count whoever got a certificate for these names over ACME, without a token. Only on the active node."""
-        digest, now = hashlib.sha256("\n".join(sorted(names)).encode()).digest(), self._core.clock.time()
+        digest, now = hashlib.sha256("\n".join(sorted(names)).encode()).digest(), self._clock.time()
         id_ = f"pki-acme.{b64encode(digest).decode()}"
         self._add(Client(id_, "pki-acme", namespace.id, accessor, now, now))
 
@@ -102,8 +107,8 @@ class ClientCounter:
 
     async def forget(self) -> None:
         """Delete what is older than the configured time."""
-        months = self._core.client_counting.retention_months
-        oldest = later(month_of(self._core.clock.time()), -months if months else 1)
+        months = self._current_config().retention_months
+        oldest = later(month_of(self._clock.time()), -months if months else 1)
         await ledger.forget(self._namespaces.store, oldest)
 
     def forget_soon(self) -> None:

@@ -67,15 +67,15 @@ class Expiry:
     a given transaction, and ``jobs`` manage their own. A kind can have both. The job is then used if the lane is not
     shared, or if the common transaction has failed."""
 
-    def __init__(self, store: Store, prefix: str, enders: Mapping[str, End], expiry_index: ExpiryIndex) -> None:
+    def __init__(self, store: Store, prefix: str, expiry_index: ExpiryIndex) -> None:
         self._store = store
         self._prefix = prefix
         self._root = folder(prefix)
-        self.enders = dict(enders)
-        self.jobs: Mapping[str, Job] = {}
+        self.enders: dict[str, End] = {}
+        self.jobs: dict[str, Job] = {}
         # by kind: computes the key of an object's record from its id
         self.records: dict[str, Callable[[str], str]] = {}
-        self.lane: Callable[[Due], Lane] = lambda due: Lane(due.kind, due.kind not in self.jobs)
+        self._lane_selectors: dict[str, Callable[[Due], Lane]] = {}  # by kind
         self._expiry_index = expiry_index
         self._ending: dict[str, asyncio.Task[None]] = {}  # by key of the entry
         self._lanes: dict[str, dict[str, float]] = {}  # by name: the start times (of the loop) of current work
@@ -83,6 +83,31 @@ class Expiry:
         self._failure: Exception | None = None
         self._starting = asyncio.Lock()  # so that two callers do not begin with the same entries
         self._room = asyncio.Event()
+
+    def register(
+        self,
+        kind: str,
+        *,
+        end: End | None = None,
+        job: Job | None = None,
+        record_key: Callable[[str], str] | None = None,
+        lane: Callable[[Due], Lane] | None = None,
+    ) -> None:
+        """Set the handlers for the entries of one kind, which needs ``end``, ``job`` or both. ``record_key`` returns
+        the storage key of an object, so that it can be read ahead. By default, each kind has one ``lane``."""
+        if end is not None:
+            self.enders[kind] = end
+        if job is not None:
+            self.jobs[kind] = job
+        if record_key is not None:
+            self.records[kind] = record_key
+        if lane is not None:
+            self._lane_selectors[kind] = lane
+
+    def lane(self, due: Due) -> Lane:
+        """Return the lane in which an entry expires."""
+        select = self._lane_selectors.get(due.kind)
+        return Lane(due.kind, due.kind not in self.jobs) if select is None else select(due)
 
     def add(self, view: View, when: float, kind: str, id_: str) -> None:
         """Record that an object expires at ``when`` (seconds since the epoch)."""

@@ -152,8 +152,7 @@ async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
 async def _disable_webhooks(req: CoreRequest, entity: Entity, remaining: Remaining) -> list[str]:
     """Disable the webhooks that the entity owns, and return their paths. Failures are added to ``remaining``."""
     tenant, disabled = req.tenant, list[str]()
-    assert tenant.core.webhooks is not None  # only the active node writes
-    for full_path in tenant.core.webhooks.owned_by(tenant.namespace, {entity.id, *entity.merged}):
+    for full_path in tenant.hooks.webhooks_owned_by(tenant.namespace, {entity.id, *entity.merged}):
         path = full_path.removeprefix(tenant.namespace.path)
         try:
             await FurtherRequests(req).ask("update", path, {"enabled": False}, transactional("write_webhook"))

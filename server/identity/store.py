@@ -61,7 +61,7 @@ class IdentityStore:
     """Finds the entities of logins, merges and deletes entities. ``prefix`` is that of the namespace's keys. When a
     login creates an entity, ``on_creation`` is called after the commit, with the mount."""
 
-    def __init__(self, prefix: str, clock: Clock) -> None:
+    def __init__(self, prefix: str, clock: Clock, on_creation: Callable[[MountEntry], None]) -> None:
         self.mfa = MfaStore(prefix)
         prefix = f"{prefix}identity/"
         self.entities = Directory(prefix, "entity", "alias", Entity)
@@ -69,7 +69,7 @@ class IdentityStore:
         self.invitations = Folder(f"{prefix}invitation/", Invitation)
         self._merged = f"{prefix}merged/"
         self._clock = clock
-        self.on_creation: Callable[[MountEntry], None] = lambda mount: None
+        self._on_creation = on_creation
         self._profiles: dict[str, Known] = {}
 
     # For requests and logins
@@ -136,7 +136,7 @@ class IdentityStore:
             alias = Alias(new_id(), alias_name, mount.accessor, now, now, dict(alias_meta), dict(custom))
             entity = Entity(new_id(), await self.entities.free_name(txn), now, now, aliases=(alias,))
             self.entities.save(txn, entity)
-            on_commit(txn, lambda: self.on_creation(mount))
+            on_commit(txn, lambda: self._on_creation(mount))
         else:
             entity = profile.entity
             if entity.disabled:

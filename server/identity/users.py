@@ -111,7 +111,9 @@ class UserRoutes(Engine):
         except PermissionDenied:
             response.warnings = ["You may not unlock users. If this user is locked out, they have to wait."]
         else:
-            req.after_commit.append(partial(req.tenant.core.lockout.unlock, req.tenant, mount.entry.accessor, username))
+            req.after_commit.append(
+                partial(req.tenant.current.lockout.unlock, req.tenant, mount.entry.accessor, username)
+            )
         return response
 
 

@@ -11,23 +11,22 @@ import logging
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...framework import Lease, Request
+from ...framework.clock import Clock
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.storage import ReadView, View
 from ...storage.prefix import PrefixView
 from ...storage.store import ATTEMPTS as RERUNS
-from ...storage.store import Transaction
+from ...storage.store import Store, Transaction
+from ..expiry.expiry import Expiry
 from ..expiry.lease_index import LeaseIndex, escape, unescape
 from ..expiry.ttl import Lifetime
-from ..mounts.layout import prefix_of
-from ..mounts.mounts import Mount
-from ..tokens.tokens import TokenEntry, key_of_lease, random_id
+from ..mounts.layout import Namespace, prefix_of
+from ..mounts.mounts import Mount, Router
+from ..tokens.tokens import TokenEntry, TokenStore, key_of_lease, random_id
 from .lease import LeaseEntry, described, lifetime
-
-if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
 
 _log = logging.getLogger("caveau.server.leases")
 LEASE = "lease"
@@ -36,14 +35,32 @@ _ONE_USE = "Secret cannot be returned; token had one use left, so leased credent
 
 
 class Leases:
-    def __init__(self, tenant: Tenant, index: LeaseIndex) -> None:
-        self._tenant = tenant
-        self._store = tenant.store
+    def __init__(
+        self,
+        namespace: Namespace,
+        index: LeaseIndex,
+        *,
+        store: Store,
+        tokens: TokenStore,
+        router: Router,
+        expiry: Expiry,
+        clock: Clock,
+        ttls: Callable[[str], tuple[int, int]],
+        changed: Callable[[str, str], None],
+    ) -> None:
+        """``ttls`` returns the default and maximum lease TTL of a mount point. ``changed`` is called after the commit
+        of a change, with ``issue``, ``renew``, ``revoke`` or ``expire``, and the ID of the lease."""
+        self._namespace = namespace
+        self._store = store
+        self._tokens = tokens
+        self._router = router
+        self._expiry = expiry
+        self._clock = clock
+        self._ttls = ttls
         self.index = index
         self.index.mount_of = self._point
         self.index.role_of = self._role
-        # called after the commit of a change, with issue, renew, revoke or expire, and the id of the lease
-        self.changed: Callable[[str, str], None] = lambda operation, id_: None
+        self.changed = changed
 
     # Lookups
 
@@ -53,7 +70,7 @@ class Leases:
         if raw is None:
             return None
         key = key_of_lease(id_, raw)
-        return await self._tenant.tokens.by_key(view, key) if key else LeaseEntry.load(raw)
+        return await self._tokens.by_key(view, key) if key else LeaseEntry.load(raw)
 
     async def describe(self, view: ReadView, id_: str) -> dict[str, Any] | None:
         """A lease in the format of ``sys/leases/lookup``; None if there is none."""
@@ -64,7 +81,7 @@ class Leases:
             issued, more = found.creation_time, {"browser": found.browser}
         else:
             issued, more = found.issue_time, {"revoke_error": found.error}
-        now = self._tenant.clock.time()
+        now = self._clock.time()
         shown = described(id_, found.path, issued, found.expire_time, found.last_renewal, found.renewable, now)
         return shown | {name: text for name, text in more.items() if text}
 
@@ -80,11 +97,11 @@ class Leases:
 
     def accessor(self, id_: str) -> str:
         """The accessor of the mount to which a lease id belongs."""
-        found = self._tenant.router.match(id_)
+        found = self._router.match(id_)
         return found[0].entry.accessor if found else "mount-accessor-not-found"
 
     def _point(self, id_: str) -> str:
-        found = self._tenant.router.match(id_)
+        found = self._router.match(id_)
         if found:
             return found[0].point
         # The tokens of a disabled auth method are revoked after it was removed from the router.
@@ -99,7 +116,7 @@ class Leases:
 
     def lifetime(self, point: str, lease: Lease, increment: int = 0, bound: float = 0.0) -> Lifetime:
         """The lifetime of a lease at the mount ``point``, if it is issued or renewed now."""
-        return lifetime(lease, self._tenant.ttls(point), increment, self._tenant.clock.time(), bound)
+        return lifetime(lease, self._ttls(point), increment, self._clock.time(), bound)
 
     def identify(self, mount: Mount, path: str, lease: Lease) -> None:
         """Set the id of a new lease. ``path`` is that of the request, below the mount."""
@@ -115,7 +132,7 @@ class Leases:
         batch = token is not None and token.type == "batch"
         bound = token.expire_time if token is not None and batch else 0.0
         life = self.lifetime(mount.point, lease, bound=bound)
-        now = self._tenant.clock.time()
+        now = self._clock.time()
         end = now + life.ttl
         entry = LeaseEntry(
             id=lease.id,
@@ -138,13 +155,13 @@ class Leases:
         if entry.token:
             view.put(self._pointer(entry), b"", new=True)
         if entry.due:
-            self._tenant.expiry.add(view, entry.due, LEASE, escape(entry.id))
+            self._expiry.add(view, entry.due, LEASE, escape(entry.id))
         if entry.irrevocable:
             self.index.give_up(view, entry.id)
 
     async def give_back(self, mount: Mount, lease: Lease) -> None:
         """Revoke a lease whose request failed after the engine had created something in another system."""
-        now = self._tenant.clock.time()
+        now = self._clock.time()
         entry = LeaseEntry(lease.id, lease.kind, now, now, now, renewable=False, internal=lease.internal)
 
         async def store(txn: Transaction) -> None:
@@ -156,7 +173,7 @@ class Leases:
         except CaveauError as error:
             _log.error("lease %s was not stored; what was issued for it may remain valid at %s: %s",
                        lease.id, mount.point, error)  # fmt: skip
-        self._tenant.expiry.wake()
+        self._expiry.wake()
 
     async def renew(self, id_: str, increment: int) -> tuple[LeaseEntry, Lifetime]:
         """Renew a lease for ``increment`` seconds from now (0: its original lifetime). Raises InvalidRequest."""
@@ -169,7 +186,7 @@ class Leases:
         return await self._store.run(partial(self._renew, id_=id_, increment=increment), 1 if external else RERUNS)
 
     async def _renew(self, txn: Transaction, id_: str, increment: int) -> tuple[LeaseEntry, Lifetime]:
-        entry, now = await self.get(txn, id_), self._tenant.clock.time()
+        entry, now = await self.get(txn, id_), self._clock.time()
         if not isinstance(entry, LeaseEntry):
             raise InvalidRequest("lease not found")
         if entry.irrevocable:
@@ -192,13 +209,13 @@ class Leases:
 
     def is_external(self, entry: LeaseEntry) -> bool:
         """Whether the lease belongs to something in another system."""
-        found = self._tenant.router.owner(entry.id)
+        found = self._router.owner(entry.id)
         kind = found[0].engine.lease_kinds.get(entry.kind) if found else None
         return kind is not None and kind.external
 
     def request(self, txn: Transaction, entry: LeaseEntry, op: str) -> tuple[Mount, Request]:
         """The request for an engine to renew or revoke a lease. Raises InvalidRequest if there is no engine."""
-        found = self._tenant.router.owner(entry.id)
+        found = self._router.owner(entry.id)
         if found is None:
             raise InvalidRequest(f"there is no engine at {entry.path}")
         mount, rest = found
@@ -212,7 +229,7 @@ class Leases:
         changed = replace(entry, **changes)
         txn.put(self.index.key(changed.id), changed.dump())
         if changed.due:
-            self._tenant.expiry.add(txn, changed.due, LEASE, escape(changed.id))
+            self._expiry.add(txn, changed.due, LEASE, escape(changed.id))
         if changed.irrevocable:
             self.index.give_up(txn, changed.id)
         return changed
@@ -224,11 +241,11 @@ class Leases:
             txn.delete(self._pointer(entry))
 
     def _pointer(self, entry: LeaseEntry) -> str:
-        return f"{of_token(entry.token)}{self._tenant.namespace.id}.{escape(entry.id)}"
+        return f"{of_token(entry.token)}{self._namespace.id}.{escape(entry.id)}"
 
     def _unschedule(self, txn: Transaction, entry: LeaseEntry) -> None:
         if entry.due:
-            self._tenant.expiry.remove(txn, entry.due, LEASE, escape(entry.id))
+            self._expiry.remove(txn, entry.due, LEASE, escape(entry.id))
         if entry.irrevocable:
             self.index.resume(txn, entry.id)
 

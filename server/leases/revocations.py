@@ -13,26 +13,25 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from time import perf_counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from ...framework.clock import Clock
 from ...framework.errors import CaveauError, Conflict, InvalidRequest, Sealed, StoreError, Unavailable
 from ...framework.metrics import Timing
 from ...framework.slices import Slices
 from ...framework.storage import View
 from ...framework.tasks import NamedLocks
 from ...storage.store import ATTEMPTS as RERUNS
-from ...storage.store import Transaction
+from ...storage.store import Store, Transaction
 from ...storage.transaction import on_commit
-from ..expiry.expiry import Due, Lane
+from ..expiry.expiry import Due, Expiry, Lane
 from ..expiry.expiry_index import ExpiryIndex, is_over
 from ..expiry.lease_index import PAGE, escape, unescape
-from ..mounts.layout import prefix_of
-from ..tokens.tokens import TokenEntry, key_of_lease
+from ..mounts.layout import Namespace, prefix_of
+from ..mounts.mounts import Router
+from ..tokens.tokens import TokenEntry, TokenStore, key_of_lease
 from .lease import ATTEMPTS, DAY, ERROR_LENGTH, EXTERNAL_SECONDS, LeaseEntry, reason, retry_delay
 from .leases import LEASE, Leases, of_token
-
-if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
 
 _log = logging.getLogger("caveau.server.revocations")
 _OF_TOKEN, _UNDER_PREFIX = "leases-of", "leases-under"  # kinds of entries in the expiry index
@@ -50,24 +49,39 @@ class Revocations:
     deleted."""
 
     def __init__(
-        self, tenant: Tenant, leases: Leases, others: Callable[[str], Awaitable[Revocations | None]], timing: Timing
+        self,
+        namespace: Namespace,
+        leases: Leases,
+        *,
+        store: Store,
+        tokens: TokenStore,
+        router: Router,
+        expiry: Expiry,
+        clock: Clock,
+        others: Callable[[str], Awaitable[Revocations | None]],
+        timing: Timing,
     ) -> None:
-        self._tenant = tenant
-        self._store = tenant.store
+        self._namespace = namespace
+        self._store = store
+        self._tokens = tokens
+        self._router = router
+        self._expiry = expiry
+        self._clock = clock
         self._leases = leases
         self._others = others
         self._timing = timing
         self._locks = NamedLocks()  # by id
         self._cut_short = OrderedDict[str, None]()  # leases that end before their time, until they are revoked
         self.luck: Callable[[], float] = secrets.SystemRandom().random
-        tenant.expiry.jobs = {
-            LEASE: self._expire,
-            _OF_TOKEN: self._expire_of_token,
-            _UNDER_PREFIX: self._expire_under_prefix,
-        }
-        tenant.expiry.enders[LEASE] = self._end
-        tenant.expiry.records[LEASE] = lambda name: self._leases.index.key(unescape(name))
-        tenant.expiry.lane = self._lane
+        expiry.register(
+            LEASE,
+            end=self._end,
+            job=self._expire,
+            record_key=lambda name: leases.index.key(unescape(name)),
+            lane=self._lane,
+        )
+        expiry.register(_OF_TOKEN, job=self._expire_of_token)
+        expiry.register(_UNDER_PREFIX, job=self._expire_under_prefix)
 
     # On request
 
@@ -83,7 +97,7 @@ class Revocations:
             try:
                 await self._store.run(partial(self._take_back, id_=id_, force=force), 1 if external else RERUNS)
                 if isinstance(found, TokenEntry):
-                    await self._tenant.tokens.trees.ended(found.key)
+                    await self._tokens.trees.ended(found.key)
             except Unavailable as error:
                 if not external or isinstance(error, Sealed):
                     raise
@@ -95,7 +109,7 @@ class Revocations:
     async def _take_back(self, txn: Transaction, id_: str, force: bool) -> None:
         entry = await self._leases.get(txn, id_)
         if isinstance(entry, TokenEntry):
-            await self._tenant.tokens.trees.revoke(txn, entry.key)
+            await self._tokens.trees.revoke(txn, entry.key)
         elif entry is None:
             if await txn.get(self._leases.index.key(id_)) is not None:  # the lease of a deleted token
                 self._leases.index.remove(txn, id_)
@@ -115,18 +129,18 @@ class Revocations:
     async def revoke_later(self, id_: str) -> None:
         """Make a lease due now, as if it had expired. An irrevocable lease is tried again."""
         await self._store.run(partial(self._make_due, id_=id_))
-        self._tenant.expiry.wake()
+        self._expiry.wake()
 
     async def _make_due(self, txn: Transaction, id_: str) -> None:
         entry = await self._leases.get(txn, id_)
         if isinstance(entry, TokenEntry):
-            await self._tenant.tokens.trees.revoke(txn, entry.key)
+            await self._tokens.trees.revoke(txn, entry.key)
         elif entry is not None:
-            self._end_now(txn, entry, due=self._tenant.clock.time(), failures=0, error="")
+            self._end_now(txn, entry, due=self._clock.time(), failures=0, error="")
 
     def _end_now(self, txn: Transaction, entry: LeaseEntry, **changes: Any) -> None:
         """Store a lease that has to be revoked. It is over, even if it could have lasted longer."""
-        now = self._tenant.clock.time()
+        now = self._clock.time()
         if not is_over(entry.expire_time, now):
             txn.on_commit(partial(self._remember, entry.id))
         self._leases.change(txn, entry, expire_time=min(entry.expire_time, now), **changes)
@@ -139,7 +153,7 @@ class Revocations:
 
     def _forget(self, txn: Transaction, entry: LeaseEntry) -> None:
         self._leases.forget(txn, entry)
-        txn.on_commit(partial(self._ended, entry.id, over=is_over(entry.expire_time, self._tenant.clock.time())))
+        txn.on_commit(partial(self._ended, entry.id, over=is_over(entry.expire_time, self._clock.time())))
 
     def _ended(self, id_: str, *, over: bool) -> None:
         expired = over and id_ not in self._cut_short
@@ -187,7 +201,7 @@ class Revocations:
             await self.revoke_later(prefix)
         else:
             await self._store.run(note)
-            self._tenant.expiry.wake()
+            self._expiry.wake()
 
     def end_tokens(self, view: View, point: str) -> Callable[[], Awaitable[bool]]:
         """Revoke all tokens that the auth mount at ``point`` has issued.
@@ -195,8 +209,8 @@ class Revocations:
         They are refused after the commit. Then call the returned function: it deletes them if they are few, and returns
         whether it did. Otherwise they are deleted in the background.
         """
-        tokens, tenant = self._tenant.tokens, self._tenant
-        until = tokens.disabled.add(view, tenant.namespace, point, tenant.clock.time())
+        tokens = self._tokens
+        until = tokens.disabled.add(view, self._namespace, point, self._clock.time())
         delete = self.end_prefix(view, point.rstrip("/"), until)
 
         async def finish() -> bool:
@@ -204,7 +218,7 @@ class Revocations:
             async for _ in self._leases.index.below(point):
                 count += 1
                 if count > _AT_ONCE:
-                    tenant.expiry.wake()
+                    self._expiry.wake()
                     return False
             await delete()
             return True
@@ -214,18 +228,16 @@ class Revocations:
     def end_prefix(self, view: View, prefix: str, until: float = 0.0) -> Callable[[], Awaitable[None]]:
         """Schedule the revocation of all leases under a path that were issued ``until`` this time (0: now), in the
         background after the commit. The returned function does this immediately."""
-        now, name = until or self._tenant.clock.time(), escape(prefix)
-        self._tenant.expiry.add(view, now, _UNDER_PREFIX, name)
-        due = Due(self._tenant.expiry.key(now, _UNDER_PREFIX, name), _UNDER_PREFIX, name, now)
+        now, name = until or self._clock.time(), escape(prefix)
+        self._expiry.add(view, now, _UNDER_PREFIX, name)
+        due = Due(self._expiry.key(now, _UNDER_PREFIX, name), _UNDER_PREFIX, name, now)
         return partial(self._expire_under_prefix, due)
 
     # For the expiry index
 
     def _lane(self, due: Due) -> Lane:
         """The lane of a lease depends on its mount. If the mount only uses the store, its leases expire together."""
-        if due.kind != LEASE:
-            return Lane(due.kind, due.kind not in self._tenant.expiry.jobs)
-        found = self._tenant.router.owner(unescape(due.id))
+        found = self._router.owner(unescape(due.id))
         if found is None:
             return Lane(LEASE, shared=False)
         kinds = found[0].engine.lease_kinds
@@ -234,7 +246,7 @@ class Revocations:
     async def _end(self, txn: Transaction, name: str) -> None:
         """Revoke a lease that only exists in the store."""
         entry = await self._leases.get(txn, unescape(name))
-        if isinstance(entry, LeaseEntry) and entry.due and is_over(entry.due, self._tenant.clock.time()):
+        if isinstance(entry, LeaseEntry) and entry.due and is_over(entry.due, self._clock.time()):
             mount, request = self._leases.request(txn, entry, "revoke")
             await mount.engine.revoke(request, entry.lease())
             self._forget(txn, entry)
@@ -242,7 +254,7 @@ class Revocations:
     async def _expire(self, due: Due) -> None:
         id_ = unescape(due.id)
         entry = await self._leases.get(self._store, id_)
-        if isinstance(entry, LeaseEntry) and self._tenant.expiry.key(entry.due, LEASE, due.id) == due.key:
+        if isinstance(entry, LeaseEntry) and self._expiry.key(entry.due, LEASE, due.id) == due.key:
             await self._try(id_)
         else:  # the lease was deleted or renewed
             await self._store.remove(due.key)
@@ -261,7 +273,7 @@ class Revocations:
     async def _try_anywhere(self, name: str, token: str) -> None:
         """Revoke a lease, given the name of its pointer from a token. The lease can belong to a child namespace."""
         namespace, _, id_ = name.partition(".")
-        those = self if namespace == self._tenant.namespace.id else await self._others(namespace)
+        those = self if namespace == self._namespace.id else await self._others(namespace)
         if those is None:  # the namespace was deleted with everything in it
             await self._store.remove(of_token(token) + name)
         else:
@@ -276,7 +288,7 @@ class Revocations:
 
         async def finish(txn: Transaction) -> None:
             txn.delete(due.key)
-            await self._tenant.tokens.disabled.remove(txn, self._tenant.namespace, folder, due.when)
+            await self._tokens.disabled.remove(txn, self._namespace, folder, due.when)
 
         folder = _folder(unescape(due.id))
         await _side_by_side(self._leases.index.below(folder), take)
@@ -290,7 +302,7 @@ class Revocations:
             await self._store.run(partial(self._note_failure, id_=id_, error=str(error)))
 
     async def _note_failure(self, txn: Transaction, id_: str, error: str) -> None:
-        entry, now = await self._leases.get(txn, id_), self._tenant.clock.time()
+        entry, now = await self._leases.get(txn, id_), self._clock.time()
         if not isinstance(entry, LeaseEntry):
             return
         failures = entry.failures + 1
@@ -319,7 +331,7 @@ class Revocations:
                 continue
             own = key_of_lease(id_, raw)
             token = own or LeaseEntry.load(raw).token
-            if token and await self._tenant.tokens.by_key(self._store, token) is None:
+            if token and await self._tokens.by_key(self._store, token) is None:
                 found += 1
                 await (self.revoke(id_) if own else self.revoke_later(id_))
         return found

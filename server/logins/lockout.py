@@ -13,7 +13,7 @@ import unicodedata
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import orjson
 
@@ -25,14 +25,19 @@ from ...storage.store import Store
 from ...storage.transaction import on_commit
 from ..config.model import UserLockoutConfig
 from ..mounts.layout import Namespace
-from ..mounts.mounts import Mount
-
-if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
+from ..mounts.mounts import Mount, Router
 
 _log = logging.getLogger("caveau.server.lockout")
 _KNOWN, _UNKNOWN = 100_000, 10_000  # maximum number of names; the least recent ones are discarded first
 _LONGEST = 256  # bytes; longer names are hashed
+
+
+class _Tenant(Protocol):
+    """The parts of an open namespace that lockouts use."""
+
+    namespace: Namespace
+    store: Store
+    router: Router
 
 
 @dataclass(slots=True)
@@ -40,7 +45,7 @@ class _Failures:
     """Consecutive failed logins for a name. ``last`` is the time of the last one, and ``key`` the storage key of the
     lockout, if there is one."""
 
-    tenant: Tenant
+    tenant: _Tenant
     count: int = 0
     last: float = 0.0
     key: str = ""
@@ -62,7 +67,7 @@ class Lockout:
         if failures is not None and self._locks(failures, self._rules(mount)):
             raise PermissionDenied
 
-    async def failed(self, tenant: Tenant, mount: Mount, name: str, *, known: bool) -> None:
+    async def failed(self, tenant: _Tenant, mount: Mount, name: str, *, known: bool) -> None:
         """Count a failed login. ``known`` is whether the auth method knows the name. If this locks out the name, the
         lockout is stored."""
         rules, key, now = self._rules(mount), (mount.entry.accessor, lockout_name(name)), self._clock.time()
@@ -83,14 +88,14 @@ class Lockout:
             changes[failures.key] = record
         await _store(tenant.store, changes)
 
-    async def lock(self, tenant: Tenant, mount: Mount, name: str, last: float) -> None:
+    async def lock(self, tenant: _Tenant, mount: Mount, name: str, last: float) -> None:
         """Store a lockout of a server that this one replaces. ``last``: the time of the last failure. It applies when
         the namespace is opened the next time."""
         count = max(1, self._rules(mount).lockout_threshold)
         key, record = _record(tenant.namespace, mount.entry.accessor, lockout_name(name), count, last, known=True)
         await _store(tenant.store, {key: record})
 
-    async def succeeded(self, tenant: Tenant, mount: Mount, name: str) -> None:
+    async def succeeded(self, tenant: _Tenant, mount: Mount, name: str) -> None:
         failures = self._known.pop((mount.entry.accessor, lockout_name(name)), None)
         if failures is not None:
             await _store(tenant.store, {failures.key: None})
@@ -103,7 +108,7 @@ class Lockout:
                 view.delete(failures.key)
             on_commit(view, partial(self._unknown.pop, key, None))
 
-    async def load(self, tenant: Tenant) -> None:
+    async def load(self, tenant: _Tenant) -> None:
         """Load the lockouts of a namespace that is being opened, and delete expired ones."""
         mounts = {mount.entry.accessor: mount for mount in tenant.router}
         over: dict[str, bytes | None] = {}
@@ -122,7 +127,7 @@ class Lockout:
                 over[key] = None
         await _store(tenant.store, over)
 
-    def forget(self, tenant: Tenant) -> None:
+    def forget(self, tenant: _Tenant) -> None:
         """Forget the failures in a namespace that was deleted."""
         for table in (self._known, self._unknown):
             for key in [key for key, failures in table.items() if failures.tenant is tenant]:
@@ -156,7 +161,7 @@ class Lockout:
         key = accessor, lockout_name(name)
         return {table[key].tenant.namespace.path for table in (self._known, self._unknown) if key in table}
 
-    async def unlock(self, tenant: Tenant, accessor: str, name: str) -> None:
+    async def unlock(self, tenant: _Tenant, accessor: str, name: str) -> None:
         """Reset the failures of a name, for a mount in this namespace or below it."""
         key = accessor, lockout_name(name)
         ended: dict[str, bytes | None] = {}

@@ -41,7 +41,7 @@ async def log_in(req: CoreRequest, response: Response) -> None:
         response.auth = None
         return
     auth: Auth = response.auth
-    role = await admit_lease(req, login=True) if req.tenant.core.quotas.limits_leases else ""
+    role = await admit_lease(req, login=True) if req.tenant.current.quotas.limits_leases else ""
     profile = None
     if auth.alias_name:
         profile = await req.tenant.identity.login(
@@ -103,7 +103,7 @@ async def issue(
 async def attempt(req: CoreRequest, name: str, handler: Callable[[CoreRequest, Params], Awaitable[Any]], params: Params
                   ) -> Any:  # fmt: skip
     """Run the login handler for ``name``, and count failures for its lockout. Raises PermissionDenied."""
-    lockout, mount = req.tenant.core.lockout, req.mount
+    lockout, mount = req.tenant.current.lockout, req.mount
     lockout.check(mount, name)
     try:
         answer = await handler(req, params)
@@ -206,10 +206,10 @@ def token_created(req: CoreRequest, entry: TokenEntry) -> None:
     made = req.mount.tokens
     counter = made.get((entry.type, bucket))
     if counter is None:
-        counter = made[entry.type, bucket] = req.tenant.core.metrics.counter(
+        counter = made[entry.type, bucket] = req.tenant.metrics.counter(
             "token.creation",
             auth_method=req.mount.entry.type,
-            cluster=req.tenant.core.cluster["cluster_name"],
+            cluster=req.tenant.current.cluster["cluster_name"],
             creation_ttl=bucket,
             mount_point=req.mount.point,
             namespace=req.tenant.namespace.path or "root",

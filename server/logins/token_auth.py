@@ -160,7 +160,7 @@ class TokenAuth(TokenCreation):
         if life.ttl <= 0:
             raise InvalidRequest("past the max TTL, cannot renew")
         entry = req.tenant.tokens.extend(req.root, entry, life.ttl, now)
-        req.tenant.core.metrics.observe("expire.renew-token", perf_counter() - began)
+        req.tenant.metrics.observe("expire.renew-token", perf_counter() - began)
         auth = auth_wire(req, entry, text, await identity_policies(req, entry), life.ttl)
         return Response(auth=auth, warnings=life.warnings)
 

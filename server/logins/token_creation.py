@@ -127,7 +127,7 @@ class TokenCreation(TokenRoles):
             entity_id=entity_id,
             later={CREATOR: creator} if creator else NOTHING,
         )
-        if req.tenant.core.quotas.limits_leases and "root" not in policies:
+        if req.tenant.current.quotas.limits_leases and "root" not in policies:
             await admit_lease(req)
         entry, text = await req.tenant.tokens.create(req.root, entry, p.id)
         token_created(req, entry)

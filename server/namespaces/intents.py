@@ -34,6 +34,7 @@ from ..expiry.expiry import Due
 from ..leases.lease import ERROR_LENGTH, EXTERNAL_SECONDS, reason, retry_delay
 from ..mounts.mounts import Mount, MountEntry
 from ..tokens.tokens import random_id
+from .server import IntentHolder
 
 if TYPE_CHECKING:
     from .tenant import Tenant
@@ -85,13 +86,14 @@ class IntentEntry(StoredRecord):
 class Intents(Folder[IntentEntry]):
     """The intents of a namespace."""
 
-    def __init__(self, tenant: Tenant) -> None:
+    def __init__(self, tenant: Tenant, holder: IntentHolder) -> None:
         super().__init__(f"{tenant.namespace.prefix}sys/intent/", IntentEntry)
         self._tenant = tenant
+        self._holder = holder
         self._store = tenant.store
         self._attempts = NamedLocks()  # by id of the intent
         self._since = tenant.clock.time()  # when this node became active
-        tenant.expiry.jobs = {**tenant.expiry.jobs, _INTENT: self._expire}
+        tenant.expiry.register(_INTENT, job=self._expire)
 
     # Requests in progress
 
@@ -102,9 +104,9 @@ class Intents(Folder[IntentEntry]):
         if known is None or not (known.recover or known.revoke):
             raise TypeError(f"the engine at {mount.point} can neither recover nor revoke {kind!r}")
         now = self._tenant.clock.time()
-        id_, holder = random_id(), self._tenant.core.holder
+        id_, holder = random_id(), self._holder.id
         entry = IntentEntry(id_, mount.entry.uuid, path, kind, now, now + _LOOK_SECONDS, details, holder=holder)
-        self._tenant.core.intents.add(entry.id)
+        self._holder.in_progress.add(entry.id)
         ids.append(entry.id)
         await self._store.run(partial(self._save, entry=entry))
         return entry.intent
@@ -117,9 +119,9 @@ class Intents(Folder[IntentEntry]):
 
     def release(self, mount: Mount, ids: Sequence[str], *, failed: bool) -> None:
         """The request of these intents has ended. If it has ``failed``, they are recovered in the background."""
-        self._tenant.core.intents.difference_update(ids)
+        self._holder.in_progress.difference_update(ids)
         # otherwise they are due after the next unseal
-        if failed and self._tenant.core.namespaces is self._tenant.namespaces:
+        if failed and self._tenant.namespaces.in_service:
             for id_ in ids:
                 self._tenant.begin(self._settle_now(id_), f"recover {mount.entry.uuid} {id_}")
 
@@ -131,9 +133,9 @@ class Intents(Folder[IntentEntry]):
 
     def _under_way(self, entry: IntentEntry) -> bool:
         """Whether the request of an intent may still be in progress."""
-        core = self._tenant.core
-        if entry.holder == core.holder:
-            return entry.id in core.intents  # it belongs to this process, the only one of this node or with this store
+        if entry.holder == self._holder.id:
+            # It belongs to this process, the only one of this node or with this store.
+            return entry.id in self._holder.in_progress
         return self._tenant.clock.time() < self._since + _OTHERS_SECONDS
 
     # For operators
@@ -167,7 +169,7 @@ class Intents(Folder[IntentEntry]):
                 continue
             if not self._under_way(entry):
                 await self._try(entry.id, fail=True)
-            elif entry.holder != self._tenant.core.holder:
+            elif entry.holder != self._holder.id:
                 raise RecoveryFailed(
                     f"the work of {entry.path} may still be running on the previous active node: try again in a minute"
                 )
@@ -184,7 +186,7 @@ class Intents(Folder[IntentEntry]):
         """After an unseal, make remaining intents due as soon as they cannot be in progress on another node."""
         now = self._since = self._tenant.clock.time()
         async for _, entry in self.items(self._store):
-            until = min(entry.due, now) if entry.holder == self._tenant.core.holder else now + _OTHERS_SECONDS
+            until = min(entry.due, now) if entry.holder == self._holder.id else now + _OTHERS_SECONDS
             if entry.due != until:
                 await self._store.run(partial(self._postpone, id_=entry.id, until=until))
 
@@ -226,7 +228,7 @@ class Intents(Folder[IntentEntry]):
             async with asyncio.timeout(EXTERNAL_SECONDS):
                 await mount.engine.recover(request, entry.intent)
             name = f"rollback.attempt.{mount.point.replace('/', '-')}"
-            self._tenant.core.metrics.observe(name, perf_counter() - began)
+            self._tenant.metrics.observe(name, perf_counter() - began)
         except CaveauError:
             raise
         except Exception as error:

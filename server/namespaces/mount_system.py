@@ -50,7 +50,7 @@ class MountSystem:
         return self.tenant.leases.lifetime(self.point, lease, increment).ttl
 
     def keep_deleted_for(self) -> float:
-        return self.tenant.core.config.keep_deleted_for
+        return self.tenant.current.config.keep_deleted_for
 
     async def generate_password(self, policy: str) -> str:
         try:
@@ -71,7 +71,7 @@ class MountSystem:
         return render(template, profile, wildcards=wildcards)
 
     def cluster_id(self) -> str:
-        return self.tenant.core.cluster["cluster_id"]
+        return self.tenant.current.cluster["cluster_id"]
 
     def is_local(self) -> bool:
         mount = self.tenant.router.get(self.point)
@@ -142,14 +142,13 @@ class MountSystem:
             on_commit(_whole(storage), tell)
 
     def count_client(self, storage: View, names: Iterable[str]) -> None:
-        core, mount = self.tenant.core, self.tenant.router.get(self.point)
-        if core.client_counting.on and core.pipeline and mount:
-            note = core.pipeline.clients.note_certificate
+        if (mount := self.tenant.router.get(self.point)) is not None:
+            note = self.tenant.hooks.count_certificate_client
             on_commit(_whole(storage), partial(note, self.tenant.namespace, mount.entry.accessor, tuple(names)))
 
     def user_created(self, storage: View, name: str) -> None:
         if (mount := self.tenant.router.get(self.point)) is not None:
-            self.tenant.core.lockout.created(_whole(storage), mount, name)
+            self.tenant.current.lockout.created(_whole(storage), mount, name)
 
     async def revoke_other_sessions(self, req: Request, name: str) -> None:
         from ..identity.sessions import revoke_after_password_change  # a sealed server does not load the routes

@@ -100,25 +100,24 @@ class MountTable:
         """Create the mount for an entry, with an engine that is not set up yet. Raises InvalidRequest."""
         tenant, prefix = self._tenant, self._prefix + entry.storage_prefix
         system = MountSystem(tenant, entry.point, prefix, entry.uuid)
-        folder = tenant.core.config.namespace_files_directory if tenant.namespace.path else "/"
+        folder = tenant.current.config.namespace_files_directory if tenant.namespace.path else "/"
         context = Context(
             entry.point, entry.accessor, entry.uuid, entry.options or {}, tenant.clock, system, tenant.namespace.path,
-            tenant.core.config.allows_server_credentials(tenant.namespace.path),
+            tenant.current.config.allows_server_credentials(tenant.namespace.path),
             ServerFiles(folder), self._active,
         )  # fmt: skip
         if entry.registered:
             return await tenant.namespaces.plugins.mount(entry, context, prefix, view)
         type_ = entry.type.removeprefix("ns_")
-        if type_ in tenant.core.own_engines:
-            engine: Engine = tenant.core.own_engines[type_](context)
+        if type_ in tenant.hooks.own_engines:
+            engine: Engine = tenant.hooks.own_engines[type_](context)
             version = plugins.OWN_VERSION
         else:
             kind = "auth" if entry.table == "auth" else "secret"
             factory, version = await asyncio.to_thread(_plugin, kind, type_)
             engine = factory(context)
         if engine.client_certificates:
-            for listener in tenant.core.listeners:
-                listener.ask_for_certificates()
+            tenant.hooks.request_client_certificates()
         return Mount(entry, engine, prefix, version=version)
 
     async def _load(self, entry: MountEntry) -> Mount | None:
@@ -279,7 +278,7 @@ class MountTable:
             await self._tenant.identity.groups.delete_grants(self._store, entry.uuid)
         tenant = self._tenant
         deletions, path = tenant.namespaces.deletions, tenant.namespace.path + entry.point
-        seconds = tenant.core.config.keep_deleted_for
+        seconds = tenant.current.config.keep_deleted_for
         until = tenant.clock.time() + seconds if seconds else 0.0
         kept = replace(entry, tainted=False).dump().decode() if seconds else ""
 

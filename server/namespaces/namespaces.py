@@ -11,11 +11,13 @@ import logging
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...framework import View, tasks
+from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, Sealed, Unavailable
 from ...framework.listing import leaves
+from ...framework.metrics import Metrics
 from ...framework.slices import Slices
 from ...storage.barrier import Barrier
 from ...storage.store import ATTEMPTS, Store, Transaction
@@ -36,10 +38,8 @@ from . import deletions
 from .deletions import Deletions
 from .reaper import Reaper
 from .registered_plugins import RegisteredPlugins
+from .server import CurrentValues, IntentHolder, ServerHooks
 from .tenant import Tenant
-
-if TYPE_CHECKING:
-    from ..core import Core
 
 _log = logging.getLogger("caveau.server.namespaces")
 _ID_LENGTH = 6
@@ -52,9 +52,27 @@ _ABOUT_ITSELF = frozenset({"auth/token/lookup-self", "auth/token/renew-self", "a
 class Namespaces:
     """All namespaces. ``live`` has those that are not being deleted, by id, without the root."""
 
-    def __init__(self, core: Core, barrier: Barrier, store: Store, *, active: bool = True) -> None:
+    def __init__(
+        self,
+        barrier: Barrier,
+        store: Store,
+        *,
+        active: bool,
+        node_id: str,
+        clock: Clock,
+        metrics: Metrics,
+        current: CurrentValues,
+        hooks: ServerHooks,
+        intent_holder: IntentHolder,
+    ) -> None:
         """``active`` is whether this is the active node. Otherwise it is a standby."""
-        self.core: Core = core
+        self.clock = clock
+        self.metrics = metrics
+        self.current = current
+        self.hooks = hooks
+        self.intent_holder = intent_holder
+        self.in_service = False
+        """Whether the server routes requests here. False while this is loading, and once it is sealed or replaced."""
         self.barrier: Barrier = barrier
         self.store: Store = store
         self.active = active
@@ -63,8 +81,8 @@ class Namespaces:
         self.expiry_index = ExpiryIndex()
         self.tokens: TokenStore
         self.root: Tenant
-        self.mfa = Enforced(self.above, store, core.clock)
-        self.events = Events(core.clock, core.role.node)
+        self.mfa = Enforced(self.above, store, clock)
+        self.events = Events(clock, node_id)
         self.on_close: list[Callable[[], Awaitable[None]]] = []
         self._by_path: dict[str, Namespace] = {}
         self.unused = True
@@ -74,8 +92,8 @@ class Namespaces:
         self.in_progress = InProgress()  # requests, by the id of their namespace; without those to the root
         self._begun = False  # whether there is anything to close
         self.reaper = Reaper(self)
-        self.deletions = Deletions(store, core.clock)
-        self.plugins = RegisteredPlugins(core.config)
+        self.deletions = Deletions(store, clock)
+        self.plugins = RegisteredPlugins(current.config)
         self._revoker: asyncio.Task[None] | None = None
         self._deleter: asyncio.Task[None] | None = None
         self._deletions = tasks.Group()  # of namespaces
@@ -86,12 +104,18 @@ class Namespaces:
         if salt is None:
             raise Unavailable("this node does not have the cluster's data yet; try again")
         self.tokens = TokenStore(
-            salt, self.barrier, self.core.clock, self.live, self.leases, self.expiry_index, self.core.metrics
+            salt,
+            self.barrier,
+            self.clock,
+            self.live,
+            self.leases,
+            self.expiry_index,
+            self.metrics,
+            on_revoke=[
+                lambda view, tokens: end_with_tokens(view, tokens, self.expiry_index, self.clock.time()),
+                self._clear_cubbyholes,
+            ],
         )
-        self.tokens.on_revoke += [
-            lambda view, tokens: end_with_tokens(view, tokens, self.expiry_index, self.core.clock.time()),
-            self._clear_cubbyholes,
-        ]
         self.root = Tenant(self, ROOT)
         self._begun = True
         await self._load()
@@ -356,7 +380,7 @@ class Namespaces:
         if self.below(namespace, deep=True) or any(map(namespace.holds, (await self._coming(view)).values())):
             raise InvalidRequest("unable to delete namespace containing child namespaces")
         doomed = await self.change(view, namespace, tainted=True)
-        await self.core.quotas.end_with(view, namespace.path)
+        await self.current.quotas.end_with(view, namespace.path)
         on_commit(view, lambda: self._begin_deletion(doomed))
 
     def _begin_deletion(self, namespace: Namespace) -> None:
@@ -380,9 +404,8 @@ class Namespaces:
             self.leases.pop(namespace.prefix, None)
             self.expiry_index.forget(namespace.prefix)
             self.mfa.forget(namespace)
-            self.core.lockout.forget(tenant)
-            if self.core.webhooks is not None:  # otherwise they are deleted when they are loaded
-                await self.core.webhooks.end_with(namespace)
+            self.current.lockout.forget(tenant)
+            await self.hooks.delete_webhooks(namespace)
             await self.store.run(self._remove, ATTEMPTS, namespace)
             await self.deletions.begin(namespace.id)
         except Exception:

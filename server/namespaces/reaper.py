@@ -39,7 +39,7 @@ class Reaper:
     async def reap(self, *, wait: bool = True) -> int:
         """Expire due entries, up to some hundred in each namespace. Returns how many were started. Without ``wait``,
         slow ones continue in the background."""
-        namespaces, clock, begun, slices = self._namespaces, self._namespaces.core.clock, 0, Slices()
+        namespaces, clock, begun, slices = self._namespaces, self._namespaces.clock, 0, Slices()
         now = clock.time()
         due = [each for each in namespaces.live.values() if self._expiry_index.may_have_due(each.prefix, now)]
         for namespace in (ROOT, *due):

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from ...framework import View, tasks
 from ...framework.clock import Clock
 from ...framework.errors import PermissionDenied
+from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
 from ...storage.prefix import PrefixView
 from ...storage.store import ATTEMPTS
@@ -29,6 +30,7 @@ from ..tokens.tokens import EXPIRY_KIND, ROOT_PATH, TokenEntry
 from . import deletions, kept_mounts, scheduled_work
 from .intents import Intents
 from .mount_table import MountTable
+from .server import CurrentValues, ServerHooks
 
 if TYPE_CHECKING:
     from ..identity.records import Profile
@@ -45,8 +47,10 @@ class Tenant:
     """The mounts and policies of a namespace, and the store and tokens that all namespaces share."""
 
     def __init__(self, namespaces: Namespaces, namespace: Namespace) -> None:
-        self.core = core = namespaces.core
-        self.clock: Clock = core.clock
+        self.clock: Clock = namespaces.clock
+        self.metrics: Metrics = namespaces.metrics
+        self.current: CurrentValues = namespaces.current
+        self.hooks: ServerHooks = namespaces.hooks
         self.namespaces = namespaces
         self.namespace = namespace
         self._active = namespaces.active
@@ -58,26 +62,44 @@ class Tenant:
         self.in_progress = InProgress()  # requests that may still write, by the uuid of their mount
         prefix = namespace.prefix
         self.policies = PolicyStore(
-            prefix, self.clock, core.metrics.timing("policy.get_policy"), namespaces.expiry_index, self.router
+            prefix, self.clock, self.metrics.timing("policy.get_policy"), namespaces.expiry_index, self.router
         )
         from ..identity import oidc  # already loaded, see Core.serve
 
-        enders = {EXPIRY_KIND: self.tokens.expire, POLICY_KIND: self.policies.expire}
-        self.expiry = Expiry(self.store, prefix, enders, namespaces.expiry_index)
-        self.expiry.enders |= oidc.enders(self.router, self.expiry)
-        self.expiry.records[EXPIRY_KIND] = self.tokens.record
-        self.leases = Leases(self, namespaces.leases[prefix])
-        self.leases.changed = partial(namespaces.events.lease_changed, namespace.path, self.router)
-        timing = core.metrics.timing("expire.revoke")
-        self.revocations = Revocations(self, self.leases, namespaces.revocations, timing)
-        self.intents = Intents(self)
-        self.expiry.jobs = {**self.expiry.jobs, scheduled_work.KIND: partial(scheduled_work.call, self)}
-        self.expiry.jobs |= {deletions.KIND: namespaces.deletions.expire}
+        self.expiry = Expiry(self.store, prefix, namespaces.expiry_index)
+        self.expiry.register(EXPIRY_KIND, end=self.tokens.expire, record_key=self.tokens.record)
+        self.expiry.register(POLICY_KIND, end=self.policies.expire)
+        self.expiry.register(scheduled_work.KIND, job=partial(scheduled_work.call, self))
+        self.expiry.register(deletions.KIND, job=namespaces.deletions.expire)
+        for kind, end in oidc.enders(self.router, self.expiry).items():
+            self.expiry.register(kind, end=end)
+        self.leases = Leases(
+            namespace,
+            namespaces.leases[prefix],
+            store=self.store,
+            tokens=self.tokens,
+            router=self.router,
+            expiry=self.expiry,
+            clock=self.clock,
+            ttls=self.ttls,
+            changed=partial(namespaces.events.lease_changed, namespace.path, self.router),
+        )
+        self.revocations = Revocations(
+            namespace,
+            self.leases,
+            store=self.store,
+            tokens=self.tokens,
+            router=self.router,
+            expiry=self.expiry,
+            clock=self.clock,
+            others=namespaces.revocations,
+            timing=self.metrics.timing("expire.revoke"),
+        )
+        self.intents = Intents(self, namespaces.intent_holder)
         self.passwords = PasswordPolicies(prefix)
-        own = core.config.allows_server_credentials(namespace.path)
-        self.external_keys = ExternalKeys(prefix, Host(core.config.kms_libraries, server_credentials=own))
-        self.identity = IdentityStore(prefix, self.clock)
-        self.identity.on_creation = self._entity_created
+        own = self.current.config.allows_server_credentials(namespace.path)
+        self.external_keys = ExternalKeys(prefix, Host(self.current.config.kms_libraries, server_credentials=own))
+        self.identity = IdentityStore(prefix, self.clock, self._entity_created)
         self.enforced = namespaces.mfa.enforced  # the MFA enforcements of all namespaces
         self._tasks = tasks.Group()
 
@@ -91,7 +113,7 @@ class Tenant:
         await self.namespaces.mfa.load(self.namespace)
         await kept_mounts.enable(self)
         await self.intents.resume()
-        await self.core.lockout.load(self)
+        await self.current.lockout.load(self)
         self.begin(self._count_leases(), "count leases")
 
     async def close(self) -> None:
@@ -141,8 +163,8 @@ class Tenant:
         """Default and maximum lease TTL of a mount, in seconds."""
         mount = self.router.get(point)
         config = mount.entry.config if mount else None
-        maximum = (config.max_lease_ttl if config else 0) or int(self.core.config.max_lease_ttl)
-        default = (config.default_lease_ttl if config else 0) or int(self.core.config.default_lease_ttl)
+        maximum = (config.max_lease_ttl if config else 0) or int(self.current.config.max_lease_ttl)
+        default = (config.default_lease_ttl if config else 0) or int(self.current.config.default_lease_ttl)
         return min(default, maximum), maximum
 
     async def acl(self, token: TokenEntry) -> ACL:
@@ -166,8 +188,8 @@ class Tenant:
         return profile
 
     def _entity_created(self, mount: MountEntry) -> None:
-        self.core.metrics.count(
-            "identity.entity.creation", 1, auth_method=mount.type, cluster=self.core.cluster["cluster_name"],
+        self.metrics.count(
+            "identity.entity.creation", 1, auth_method=mount.type, cluster=self.current.cluster["cluster_name"],
             mount_point=mount.point, namespace=self.namespace.path or "root",
         )  # fmt: skip
 

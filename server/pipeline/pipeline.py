@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 import logging
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from time import perf_counter
@@ -38,6 +38,7 @@ from ...framework.errors import (
 from ...framework.hosted import HostedEngine
 from ...framework.limits import lesser
 from ...framework.metrics import Timing
+from ..audit import Broker
 from ..clients.counter import ClientCounter
 from ..logins.logins import attempt, log_in
 from ..mounts.canonical import ResolvedPath, path_problem, resolve
@@ -82,12 +83,19 @@ class _LimitedToken(Exception):
 class Pipeline:
     """Answers the requests to an unsealed server."""
 
-    def __init__(self, namespaces: Namespaces) -> None:
-        self._core = core = namespaces.core
+    def __init__(
+        self,
+        namespaces: Namespaces,
+        audit: Broker,
+        clients: ClientCounter,
+        is_public_status: Callable[[Incoming], bool],
+    ) -> None:
+        self._audit, self._is_public_status = audit, is_public_status
+        self._current = namespaces.current
         self._namespaces = namespaces
-        self.clients = ClientCounter(namespaces)
+        self.clients = clients
         self._in_use = Counter[str]()  # how many requests in progress use a token whose uses are limited
-        metrics = core.metrics
+        metrics = namespaces.metrics
         self._looked_up = metrics.timing("token.lookup")
         self._fetched = metrics.timing("core.fetch_acl_and_token")
         self._checked = metrics.timing("core.check_token")
@@ -95,8 +103,8 @@ class Pipeline:
     def handle(self, incoming: Incoming) -> Awaitable[Response]:
         """Answer a request, and record it if there are audit devices. Raises CaveauError."""
         _validate(incoming)
-        audit = self._core.audit
-        if audit.devices and not self._core.is_public_status(incoming):
+        audit = self._audit
+        if audit.devices and not self._is_public_status(incoming):
             return audit.record(self._in_namespace, self._namespaces.root, incoming)
         return self._unrecorded(incoming)
 
@@ -115,8 +123,8 @@ class Pipeline:
         _validate(incoming)
         tenant, incoming = await self._namespaces.select(incoming)
         incoming, resolved = await _canonical(tenant, incoming)
-        if self._core.quotas.limits_rates:
-            await admit(self._core.quotas, tenant, incoming, resolved, has_body=False)
+        if self._current.quotas.limits_rates:
+            await admit(self._current.quotas, tenant, incoming, resolved, has_body=False)
         if resolved.problem is not None:
             raise UnsupportedPath
         call = _call(tenant, incoming, resolved)
@@ -133,10 +141,10 @@ class Pipeline:
 
     async def limit(self, incoming: Incoming) -> None:
         """Count a request that is answered without the steps above. Raises RateLimited."""
-        if self._core.quotas.limits_rates:
+        if self._current.quotas.limits_rates:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
                 tenant, incoming = await self._namespaces.select(incoming)
-                await admit(self._core.quotas, tenant, *await _canonical(tenant, incoming))
+                await admit(self._current.quotas, tenant, *await _canonical(tenant, incoming))
 
     def _in_namespace(self, incoming: Incoming) -> Awaitable[Response]:
         """Find the namespace. Most servers have only the root."""
@@ -160,9 +168,9 @@ class Pipeline:
     async def _on_route(self, tenant: Tenant, incoming: Incoming) -> Response:
         """Find the mount and its route, and execute the request there."""
         incoming, resolved = await _canonical(tenant, incoming)
-        if self._core.quotas.limits_rates and (incoming.within is None or incoming.within.after_commit is not None):
+        if self._current.quotas.limits_rates and (incoming.within is None or incoming.within.after_commit is not None):
             # A search would otherwise use up the limit of its caller: it requests all that it shows.
-            await admit(self._core.quotas, tenant, incoming, resolved)
+            await admit(self._current.quotas, tenant, incoming, resolved)
         if incoming.op == "help":
             return await self._help(tenant, incoming)
         if incoming.op in WRITES and incoming.path.endswith("/"):  # the path is a folder, or its name is missing
@@ -237,7 +245,7 @@ class Pipeline:
             if route.exists:
                 loaded = await _create_or_update(req, call)
             decision = authorize(req, route)
-            if self._core.client_counting.on:
+            if self.clients.enabled:
                 self.clients.note(req.token, here=route.node == "this")
             checked = perf_counter()
             self._looked_up.observe(looked_up - began)
@@ -329,7 +337,7 @@ class Pipeline:
 
     def _timing(self, mount: Mount, op: str) -> Timing:
         name = f"route.{op}.{mount.point.replace('/', '-')}"
-        return mount.timings.setdefault(op, self._core.metrics.timing(name))
+        return mount.timings.setdefault(op, self._namespaces.metrics.timing(name))
 
     async def _issue_lease(self, req: CoreRequest, call: Call, lease: Lease, response: Response) -> None:
         """Store the lease from an engine's response, and add it to the answer."""
@@ -337,7 +345,7 @@ class Pipeline:
         leases.identify(mount, call.path, lease)
         if call.route.external:
             call.made = lease
-        if self._core.quotas.limits_leases:
+        if self._current.quotas.limits_leases:
             await admit_lease(req)
         life = await leases.give(req.root, mount, lease, req.token)
         req.on_commit(partial(leases.changed, "issue", lease.id))

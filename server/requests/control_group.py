@@ -231,7 +231,7 @@ async def release(req: CoreRequest, entry: TokenEntry) -> Response:
     response = Response()
 
     async def carry_out() -> None:
-        answer = await req.tenant.core.handle(incoming)
+        answer = await req.tenant.hooks.handle(incoming)
         for each in fields(answer):
             setattr(response, each.name, getattr(answer, each.name))
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ...framework import Request, Response
-from ...framework.errors import PermissionDenied, Sealed
+from ...framework.errors import PermissionDenied
 from ...framework.messages import NOTHING
 from ...framework.secret_keeper import Handler
 from ..mounts.canonical import path_problem, resolve_by_route
@@ -60,11 +60,8 @@ class FurtherRequests:
             large=large,
             within=Within(req.root, req.after_commit, handler, self._stored_names),
         )
-        pipeline = req.tenant.core.pipeline
-        if pipeline is None:
-            raise Sealed
         try:
-            return await pipeline.handle(incoming)
+            return await req.tenant.hooks.handle_subrequest(incoming)
         except PermissionDenied as error:
             route = resolve_by_route(req.tenant.router, op, incoming.path).route
             needed = "create" if op == "update" and route is not None and route.exists else op

@@ -53,7 +53,7 @@ async def admit(
 
 async def admit_lease(req: CoreRequest, *, login: bool = False) -> str:
     """Raise RateLimited if the quota is exhausted. Returns the role of a ``login``, if a quota had to determine it."""
-    tenant, quotas = req.tenant, req.tenant.core.quotas
+    tenant, quotas = req.tenant, req.tenant.current.quotas
     namespace, point, role = tenant.namespace.path, req.mount.point, ""
     if login and quotas.leases.for_roles(namespace, point):
         role = await login_role(tenant, req.mount, req.path, req.incoming)

@@ -17,7 +17,7 @@ import asyncio
 import hashlib
 import os
 import string
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
@@ -81,6 +81,7 @@ class TokenStore:
         leases: LeaseIndexes,
         expiry_index: ExpiryIndex,
         metrics: Metrics,
+        on_revoke: Iterable[Cleanup] = (),
     ) -> None:
         self._keyed = hashlib.blake2b(key=salt, digest_size=KEY_SIZE)
         self._accessors = Accessors(salt)
@@ -92,7 +93,7 @@ class TokenStore:
         self._creations, self.revocations = metrics.timing("token.create"), metrics.timing("token.revoke-tree")
         self._root_creations = metrics.counter("token.create_root")
         self._decoded = Memo(TokenEntry.load)
-        self.on_revoke: list[Cleanup] = []
+        self.on_revoke = list(on_revoke)
         self.by_entity = EntityIndex()
         self.trees = TokenTrees(self)
         self.disabled = DisabledMounts()

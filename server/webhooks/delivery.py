@@ -55,7 +55,7 @@ class Delivery:
         self.ended = False  # whether the webhook was deleted since, or has got another URL
         self.task: asyncio.Task[None] | None = None
         self._namespaces, self._namespace, self._disable = namespaces, namespace, disable
-        self._store, self._clock, self._http = namespaces.store, namespaces.core.clock, http
+        self._store, self._clock, self._http = namespaces.store, namespaces.clock, http
         self._folder = f"{EVENTS}{webhook.id}/"
         self._waiting: list[tuple[float, int, str]] = []  # a heap: when to post, earlier attempts, and the key
         self._posting = False
@@ -213,4 +213,4 @@ class Delivery:
         )
         text = await root.text_of(token)
         request = replace(webhook.subscription(type_), token=text, namespace=self._namespace.path)
-        await self._namespaces.core.handle(request)
+        await self._namespaces.hooks.handle(request)

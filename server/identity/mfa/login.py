@@ -204,7 +204,7 @@ class LoginMfa:
             if profile is not None:
                 await self.factors.spend(txn, tenant.identity.mfa, profile.id, spent)
             call = replace(req, path=pending.below, root=txn, mount=mount)
-            if tenant.core.quotas.limits_leases:
+            if tenant.current.quotas.limits_leases:
                 await admit_lease(call)
             made = Response(warnings=response.warnings)
             await issue(call, made, pending.auth, profile, pending.role, pending.path)

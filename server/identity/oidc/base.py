@@ -103,7 +103,7 @@ def address(req: CoreRequest, base: str, path: str, root: str = "v1") -> str:
         raise NeedsLeader
     namespace = req.tenant.namespace.path.strip("/")
     middle = f"{root}/{namespace}/" if namespace else f"{root}/"
-    return f"{(base or req.tenant.core.config.api_addr).rstrip('/')}/{middle}{req.mount_point}oidc{path}"
+    return f"{(base or req.tenant.current.config.api_addr).rstrip('/')}/{middle}{req.mount_point}oidc{path}"
 
 
 def check_unused(kind: str, name: str, kind_of_users: str, users: list[str]) -> None:

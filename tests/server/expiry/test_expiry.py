@@ -30,7 +30,9 @@ def expiry():
         raise StoreError("the disk is gone")
 
     enders = {"thing": end, "broken": fail, "unreachable": unreachable}
-    index = Expiry(store, "namespaces/root/", enders, ExpiryIndex())
+    index = Expiry(store, "namespaces/root/", ExpiryIndex())
+    for kind, handler in enders.items():
+        index.register(kind, end=handler)
     index.ended = ended
     index.store = store
     return index
@@ -67,7 +69,7 @@ async def test_ends_each_once_for_two_that_ask_at_the_same_time(expiry):
         await asyncio.sleep(0)
         expiry.ended.append(id_)
 
-    expiry.enders["thing"] = end
+    expiry.register("thing", end=end)
     names = [f"n{i}" for i in range(700)]
     for name in names:
         await note(expiry, 5.0, "thing", name)

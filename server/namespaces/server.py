@@ -1,0 +1,64 @@
+"""What the namespaces need from the server that contains them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Protocol
+
+from ...framework.records import dataclass
+
+if TYPE_CHECKING:
+    from ...framework import Context, Engine, Response
+    from ..config import ServerConfig
+    from ..logins.lockout import Lockout
+    from ..mounts.layout import Namespace
+    from ..requests.quotas import Quotas
+    from ..requests.request import Incoming
+
+
+class CurrentValues(Protocol):
+    """Values that the server replaces on a reload, a seal or unseal, a restore, or a change of its role.
+
+    Read them at each use. A reference that is kept would go on enforcing outdated settings.
+    """
+
+    @property
+    def config(self) -> ServerConfig: ...
+
+    @property
+    def cluster(self) -> Mapping[str, str]: ...
+
+    @property
+    def quotas(self) -> Quotas: ...
+
+    @property
+    def lockout(self) -> Lockout: ...
+
+
+@dataclass(frozen=True, slots=True)
+class ServerHooks:
+    """Calls from a namespace to the layers above it. Each goes to the component that is in service at the time of the
+    call, which may be newer than the caller."""
+
+    handle: Callable[[Incoming], Awaitable[Response]]
+    """Handles a request that the server makes itself, like one from a client."""
+    handle_subrequest: Callable[[Incoming], Awaitable[Response]]
+    """Handles a request that is part of another one. Raises Sealed."""
+    count_certificate_client: Callable[[Namespace, str, Iterable[str]], None]
+    """Counts the client that got a certificate over ACME, given the mount's accessor and the certificate's names."""
+    webhooks_owned_by: Callable[[Namespace, set[str]], list[str]]
+    """Returns the full paths of the enabled webhooks that these entities own. Only for the active node."""
+    delete_webhooks: Callable[[Namespace], Awaitable[None]]
+    """Deletes the webhooks of a namespace that is being deleted."""
+    request_client_certificates: Callable[[], None]
+    """Makes the listeners ask clients for TLS certificates."""
+    own_engines: Mapping[str, Callable[[Context], Engine]]
+    """The factories of the engines that are part of the server, by type. All other types are plugins."""
+
+
+@dataclass(frozen=True, slots=True)
+class IntentHolder:
+    """This process as the owner of intents. It outlives the namespaces, because requests can outlast a seal."""
+
+    id: str  # empty if no other server can use the store
+    in_progress: set[str]  # IDs of the intents whose requests have not finished
