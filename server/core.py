@@ -59,6 +59,7 @@ from .sys.ui_headers import UI_HEADERS_KEY, load_sent_headers
 
 if TYPE_CHECKING:
     from .apply.status import FolderStatus
+    from .clients.counter import ClientCounter
     from .cluster.cluster import Cluster
     from .config import ServerConfig
     from .http.listeners import Listener
@@ -163,7 +164,7 @@ class Core:
         self._logins = self.metrics.timing("core.handle_login_request")
         self._observed = 0  # requests since the last ``fold``
         self.own_engines: dict[str, Callable[[Context], Engine]] = {}  # by type; the others are plugins
-        self.sealed_api = SealedApi(self)
+        self.sealed_api = SealedApi(self, self.clock)
         self._maintenance: asyncio.Task[None] | None = None
         if (engine := getattr(physical, "engine", None)) is not None and role is Role:  # several nodes share this store
             from .cluster.following import Following
@@ -184,7 +185,7 @@ class Core:
             self.role = role(self)
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, ExclusiveStore) else "")
         self._intent_holder = IntentHolder(holder_id, set())
-        gauges.register(self)
+        gauges.register(self.metrics, self, self.seal, self.audit)
 
     @property
     def sealed(self) -> bool:
@@ -194,6 +195,16 @@ class Core:
         if self.tenant is None:
             raise Sealed
         return self.tenant
+
+    @property
+    def client_counter(self) -> ClientCounter | None:
+        return None if self.pipeline is None else self.pipeline.clients
+
+    async def check_sender(self, incoming: Incoming) -> str:
+        """Run ``Pipeline.check_sender`` with the current tokens and policies. Raises Sealed, among other errors."""
+        if self.pipeline is None:
+            raise Sealed
+        return await self.pipeline.check_sender(incoming)
 
     def _found(self, finding: Finding) -> None:
         if self.namespaces is not None:

@@ -206,7 +206,7 @@ class _Process:
 
         self.tasks.begin(_turn(core))
         if self.usage_period:
-            self.tasks.begin(usage.watch(core, self.usage_period))
+            self.tasks.begin(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
         if isinstance(self.physical, ExclusiveStore):
             self.tasks.begin(self.watch_lead(self.physical, core))
         for each in self.config.applied:

@@ -11,7 +11,7 @@ import hashlib
 import hmac
 import secrets
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 import orjson
 
@@ -20,7 +20,10 @@ from ...framework.errors import InvalidRequest
 from ...framework.slices import Slices
 from ...framework.wire import MAP
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..apply.status import FolderStatus
 
 _MOST = 1000
 
@@ -31,12 +34,18 @@ class Objects(Params):
     ]
 
 
+class Dependencies(CommonDependencies, Protocol):
+    watched_folders: list[FolderStatus]
+
+
 class AppliedRoutes(SystemRoutes):
+    server: Dependencies
+
     @read("applied/status", in_namespaces=True)
     async def applied_status(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the folders with files that describe this namespace, and how it differs from them."""
         here = req.tenant.namespace.path
-        return {"folders": [each.shown() for each in self.core.watched_folders if each.namespace == here]}
+        return {"folders": [each.shown() for each in self.server.watched_folders if each.namespace == here]}
 
     @update("applied", sudo=True, in_namespaces=True)
     async def note_applied(self, req: CoreRequest, p: Objects) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
@@ -12,7 +12,10 @@ from ..audit.devices import Entry
 from ..audit.record import Record
 from ..mounts.mounts import clean_path
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..audit import Broker
 
 _SECRET_HEADERS = frozenset({"authorization", "cookie", "proxy-authorization", "x-vault-token"})
 """These headers are always hashed."""
@@ -46,22 +49,28 @@ class HeaderParams(HeaderName):
     hmac: Annotated[bool, Field("Whether its values are hashed.", answered="null")] = False
 
 
+class Dependencies(CommonDependencies, Protocol):
+    audit: Broker
+
+
 class AuditRoutes(SystemRoutes):
+    server: Dependencies
+
     @read("audit", sudo=True, node="any")
     async def audit_devices(self, req: CoreRequest, p: NoParams) -> Response:
         """List the audit devices."""
-        devices = self.core.audit.devices
+        devices = self.server.audit.devices
         return Response(data={path: device.entry.shown() for path, device in devices.items()}, flat=True)
 
     @update("audit/{path:some}", sudo=True, writes=False, external=True)
     async def enable_audit_device(self, req: CoreRequest, p: EnableDevice) -> Response | None:
         """Enable an audit device, after a test entry was written to it."""
-        if not self.core.config.unsafe_allow_api_audit_creation:
+        if not self.server.config.unsafe_allow_api_audit_creation:
             raise InvalidRequest(
                 "cannot enable audit device via API; use declarative, config-based audit device management instead"
             )
         entry = Entry(clean_path(p.path), p.type, p.description, p.local, p.options)
-        broker = self.core.audit
+        broker = self.server.audit
         warnings = []
         if entry.file and any(other.entry.file == entry.file for other in broker.devices.values()):
             warnings.append(
@@ -77,7 +86,7 @@ class AuditRoutes(SystemRoutes):
     @delete("audit/{path:some}", sudo=True, loses="details")
     async def disable_audit_device(self, req: CoreRequest, p: DevicePath) -> None:
         """Disable an audit device. Its log is not deleted."""
-        channel = self.core.audit.disable(req.root, clean_path(p.path))
+        channel = self.server.audit.disable(req.root, clean_path(p.path))
         if channel is not None:
             req.after_commit.append(channel.close)
 
@@ -87,7 +96,7 @@ class AuditRoutes(SystemRoutes):
         if not p.input:
             raise InvalidRequest('the "input" parameter is empty')
         path = clean_path(p.path)
-        device = self.core.audit.devices.get(path)
+        device = self.server.audit.devices.get(path)
         if device is None:
             raise InvalidRequest(f'unknown audit backend "{path}"')
         return Response(data={"hash": device.formatter.hash(p.input)}, flat=True)
@@ -95,13 +104,13 @@ class AuditRoutes(SystemRoutes):
     @read("config/auditing/request-headers", sudo=True, node="any")
     async def audited_headers(self, req: CoreRequest, p: NoParams) -> Response:
         """List the request headers that are recorded in audit entries."""
-        shown = {name: {"hmac": hashed} for name, hashed in sorted(self.core.audit.headers.items())}
+        shown = {name: {"hmac": hashed} for name, hashed in sorted(self.server.audit.headers.items())}
         return Response(data={"headers": shown}, flat=True)
 
     @read("config/auditing/request-headers/{header:some}", sudo=True, node="any")
     async def audited_header(self, req: CoreRequest, p: HeaderAsWritten) -> Response:
         """Show whether a request header is recorded in audit entries, and how."""
-        hashed = self.core.audit.headers.get(p.header.lower())
+        hashed = self.server.audit.headers.get(p.header.lower())
         if hashed is None:
             raise InvalidRequest("Could not find header in config")
         return Response(data={p.header: {"hmac": hashed}}, flat=True)
@@ -109,14 +118,14 @@ class AuditRoutes(SystemRoutes):
     @update("config/auditing/request-headers/{header:some}", sudo=True)
     async def audit_header(self, req: CoreRequest, p: HeaderParams) -> None:
         """Record a request header in audit entries."""
-        headers = await self.core.audit.stored_headers(req.root)
+        headers = await self.server.audit.stored_headers(req.root)
         if len(headers) >= 100 or len(p.header) > 256:
             raise InvalidRequest("at most 100 headers can be recorded, with names of at most 256 characters")
-        self.core.audit.set_headers(req.root, {**headers, p.header: p.hmac or p.header in _SECRET_HEADERS})
+        self.server.audit.set_headers(req.root, {**headers, p.header: p.hmac or p.header in _SECRET_HEADERS})
 
     @delete("config/auditing/request-headers/{header:some}", sudo=True)
     async def forget_header(self, req: CoreRequest, p: HeaderName) -> None:
         """Stop recording a request header in audit entries."""
-        headers = await self.core.audit.stored_headers(req.root)
+        headers = await self.server.audit.stored_headers(req.root)
         left = {name: hashed for name, hashed in headers.items() if name != p.header}
-        self.core.audit.set_headers(req.root, left)
+        self.server.audit.set_headers(req.root, left)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from itertools import islice
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, NoParams, Params, read
 from ...framework.clock import rfc3339
@@ -19,7 +19,11 @@ from ..mounts.layout import ROOT
 from ..namespaces.tenant import Tenant
 from ..requests.further import may_below
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..anomalies.watcher import Watcher
+    from ..audit import Broker
 
 _MOST_READERS: Final = 20
 _MOST_BYTES: Final = 128 << 20
@@ -74,8 +78,15 @@ class RequestFilter(Params):
     limit: Annotated[int, Field("Maximum number of requests, at most 1,000.")] = 100
 
 
+class Dependencies(CommonDependencies, Protocol):
+    audit: Broker
+    anomalies: Watcher | None
+
+
 class AuditLogRoutes(SystemRoutes):
     """Those below ``internal/audit`` search the last 128 MiB that this node has written to a file."""
+
+    server: Dependencies
 
     @read("internal/audit/readers", sudo=True, in_namespaces=True)
     async def readers(self, req: CoreRequest, p: SecretPath) -> dict[str, Any]:
@@ -112,9 +123,9 @@ class AuditLogRoutes(SystemRoutes):
     @read("anomalies", sudo=True, node="this")
     async def list_anomalies(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the last 1,000 findings since this node was started, the newest first."""
-        if self.core.anomalies is None:
+        if self.server.anomalies is None:
             raise InvalidRequest("anomaly_detection is disabled in the configuration of this server")
-        return {"anomalies": [each.shown() for each in reversed(self.core.anomalies.recent)]}
+        return {"anomalies": [each.shown() for each in reversed(self.server.anomalies.recent)]}
 
     def _requests_at(self, req: CoreRequest, path: str) -> Iterator[Access]:
         """The last requests at a path in a namespace, the newest first. Those to namespaces below are left out if the
@@ -130,7 +141,7 @@ class AuditLogRoutes(SystemRoutes):
 
     def _log(self) -> FileDevice:
         """Raises InvalidRequest."""
-        devices = (each.channel.device for each in self.core.audit.devices.values() if not each.formatter.is_xml)
+        devices = (each.channel.device for each in self.server.audit.devices.values() if not each.formatter.is_xml)
         device = next((each for each in devices if isinstance(each, FileDevice)), None)
         if device is None:
             raise InvalidRequest("there is no audit device of the type file that writes JSON: enable one first")

@@ -5,26 +5,38 @@ from __future__ import annotations
 import functools
 from collections.abc import Awaitable, Callable
 from time import perf_counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from ...framework import Context, Engine
 from ...framework.errors import MultipleErrors, UnsupportedPath
 from ...framework.routes import Route
 
 if TYPE_CHECKING:
-    from ..core import Core
+    from ...framework.metrics import Metrics
+    from ..config import ServerConfig
+
+
+class CommonDependencies(Protocol):
+    """The parts of the server that all routes of ``sys/`` can use.
+
+    A file whose routes need more extends this as its ``Dependencies``, and adds those to ``system.AllDependencies``.
+    Read the attributes at each use, because a reload, a seal or a change of role replaces some of them.
+    """
+
+    config: ServerConfig
+    metrics: Metrics
 
 
 class SystemRoutes(Engine):
     """Base class of the routes in this folder. Each subclass has the routes of one resource."""
 
-    def __init__(self, context: Context, core: Core) -> None:
+    def __init__(self, context: Context, server: CommonDependencies) -> None:
         super().__init__(context)
-        self.core = core
+        self.server = server
 
     def needs_token(self, route: Route) -> bool:
         """Like ``Engine.needs_token``. It depends on the configuration where key shares can replace a token."""
-        return route.auth or (route.by_shares != "" and self.core.config.needs_token(route.by_shares))
+        return route.auth or (route.by_shares != "" and self.server.config.needs_token(route.by_shares))
 
 
 def unsupported_path() -> UnsupportedPath:
@@ -42,7 +54,7 @@ def measured(name: str) -> Callable[[Callable[..., Awaitable[Any]]], Callable[..
             try:
                 return await handler(self, req, p)
             finally:
-                self.core.metrics.observe(name, perf_counter() - began)
+                self.server.metrics.observe(name, perf_counter() - began)
 
         return timed
 

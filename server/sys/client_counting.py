@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 import orjson
 
@@ -25,7 +25,10 @@ from ..mounts.layout import ROOT, Namespace
 from ..mounts.mounts import MountEntry
 from ..requests.further import may_below
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..clients.counter import ClientCounter
 
 _LONGEST_RETENTION: Final = 60  # months
 _LONG_AGO: Final = "0001-01"
@@ -62,8 +65,17 @@ class ExportParams(PeriodParams):
     format: Annotated[str, Field("json, with an object per line, or csv.")] = "json"
 
 
+class Dependencies(CommonDependencies, Protocol):
+    client_counting: ClientCounting
+
+    @property
+    def client_counter(self) -> ClientCounter | None: ...
+
+
 class ClientCountingRoutes(SystemRoutes):
     """Numbers of clients. A client is an entity, or for tokens without one, a combination of policies."""
+
+    server: Dependencies
 
     @read("internal/counters/activity", in_namespaces=True)
     async def count_clients(self, req: CoreRequest, p: ActivityParams) -> Response:
@@ -91,7 +103,7 @@ class ClientCountingRoutes(SystemRoutes):
     @read("internal/counters/activity/monthly", in_namespaces=True)
     async def count_clients_of_this_month(self, req: CoreRequest, p: NoParams) -> dict[str, Any] | None:
         """Count the clients of the current month, in this namespace and those below."""
-        if not self.core.client_counting.on:
+        if not self.server.client_counting.on:
             return None
         await self._save()
         groups = await ledger.read(req.root, self._month)
@@ -103,7 +115,7 @@ class ClientCountingRoutes(SystemRoutes):
         """Download a list of all clients of a period, with the first time that each was here."""
         if p.format not in _FORMATS:
             raise InvalidRequest(f"invalid format: use one of {', '.join(_FORMATS)}")
-        end = self.core.clock.time() if p.end_time is None else p.end_time
+        end = self.clock.time() if p.end_time is None else p.end_time
         start = start_of(_LONG_AGO) if p.start_time is None else p.start_time
         _check_order(start, end)
         await self._save()
@@ -119,7 +131,7 @@ class ClientCountingRoutes(SystemRoutes):
     @read("internal/counters/config")
     async def read_client_counting(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show whether clients are counted, and how long the counts are kept."""
-        config, months = self.core.client_counting, await ledger.months(req.root)
+        config, months = self.server.client_counting, await ledger.months(req.root)
         return {
             "billing_start_timestamp": rfc3339(start_of(_LONG_AGO)),
             "default_report_months": 12,
@@ -133,7 +145,7 @@ class ClientCountingRoutes(SystemRoutes):
     @update("internal/counters/config")
     async def configure_client_counting(self, req: CoreRequest, p: CountingParams) -> Response | None:
         """Choose whether clients are counted, and how long the counts are kept. Missing settings stay as they are."""
-        config, warnings = self.core.client_counting, []
+        config, warnings = self.server.client_counting, []
         if p.enabled:
             if p.enabled not in CHOICES:
                 raise InvalidRequest(f'"enabled" must be one of: {", ".join(CHOICES)}')
@@ -152,17 +164,17 @@ class ClientCountingRoutes(SystemRoutes):
         return Response(warnings=warnings) if warnings else None
 
     def _use(self, config: ClientCounting) -> None:
-        self.core.client_counting = config
-        if self.core.pipeline is not None:
-            self.core.pipeline.clients.forget_soon()
+        self.server.client_counting = config
+        if self.server.client_counter is not None:
+            self.server.client_counter.forget_soon()
 
     @property
     def _month(self) -> Month:
-        return month_of(self.core.clock.time())
+        return month_of(self.clock.time())
 
     async def _save(self) -> None:
-        if self.core.pipeline is not None:
-            await self.core.pipeline.clients.save()
+        if self.server.client_counter is not None:
+            await self.server.client_counter.save()
 
 
 def _check_order(start: float, end: float) -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import asdict
 from functools import partial
-from typing import Annotated
+from typing import Annotated, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import MultipleErrors
 from ..http.cors import HEADERS, Cors
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
 
 CORS_KEY = "core/cors"
 
@@ -22,11 +22,17 @@ class CorsParams(Params):
     allow_credentials: Annotated[bool, Field("Whether browsers may send credentials.")] = False
 
 
+class Dependencies(CommonDependencies, Protocol):
+    cors: Cors
+
+
 class CorsRoutes(SystemRoutes):
+    server: Dependencies
+
     @read("config/cors", sudo=True, node="any")
     async def read_cors(self, req: CoreRequest, p: NoParams) -> Response:
         """Show which other origins are allowed."""
-        cors = self.core.cors
+        cors = self.server.cors
         if not cors.enabled:
             return Response(data={"enabled": False}, flat=True)
         return Response(data=asdict(cors) | {"allowed_headers": (*HEADERS, *cors.allowed_headers)}, flat=True)
@@ -48,4 +54,4 @@ class CorsRoutes(SystemRoutes):
 
     def _set(self, req: CoreRequest, cors: Cors) -> None:
         req.root.put(CORS_KEY, cors.dump())
-        req.on_commit(partial(setattr, self.core, "cors", cors))
+        req.on_commit(partial(setattr, self.server, "cors", cors))

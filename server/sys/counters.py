@@ -42,7 +42,7 @@ class CounterRoutes(SystemRoutes):
     @read("internal/inspect/router/{tag}", sudo=True, node="any")
     async def inspect_router(self, req: CoreRequest, p: InspectTag) -> dict[str, Any]:
         """Show the mounts in the router."""
-        if not self.core.config.introspection_endpoint or p.tag not in ("root", "uuid", "accessor", "storage"):
+        if not self.server.config.introspection_endpoint or p.tag not in ("root", "uuid", "accessor", "storage"):
             raise unsupported_path()
         stored = p.tag in ("root", "storage")
         found = []

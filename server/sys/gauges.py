@@ -3,64 +3,86 @@
 from __future__ import annotations
 
 import collections
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
-from ...framework.metrics import Value, value
+from ...framework.metrics import Metrics, Value, value
 from ..telemetry import runtime
 
 if TYPE_CHECKING:
-    from ..core import Core
+    from ..audit import Broker
+    from ..logins.lockout import Lockout
+    from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
+    from ..requests.quotas import Quotas
+    from ..requests.request import UnderWay
+    from ..seal.unseal import SealCore
 
 _TABLES = {"auth": "auth", "mounts": "logical"}
 
 
-def register(core: Core) -> None:
+class _Server(Protocol):
+    """The values that change when the server is sealed or unsealed, or changes its role."""
+
+    namespaces: Namespaces | None
+    lockout: Lockout
+
+    @property
+    def cluster(self) -> Mapping[str, str]: ...
+
+    @property
+    def quotas(self) -> Quotas: ...
+
+    def under_way(self) -> list[UnderWay]: ...
+
+
+def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -> None:
     """Registers the metrics of a server, sealed or not."""
 
     def state() -> Iterator[Value]:
-        cluster = core.cluster["cluster_name"]
-        yield value("core.active", float(core.namespaces is not None and core.namespaces.active), cluster=cluster)
-        yield value("core.unsealed", float(not core.sealed), cluster=cluster)
-        if not core.seal.by_shares:
-            for backend in core.seal.root_key.health()["backends"]:
+        cluster = server.cluster["cluster_name"]
+        yield value("core.active", float(server.namespaces is not None and server.namespaces.active), cluster=cluster)
+        yield value("core.unsealed", float(server.namespaces is not None), cluster=cluster)
+        if not seal.by_shares:
+            for backend in seal.root_key.health()["backends"]:
                 yield value("seal.healthy", float(backend["healthy"]), seal=backend["name"])
-        yield value("core.in_flight_requests", float(sum(1 for _ in core.under_way())), cluster=cluster)
-        for path, device in core.audit.devices.items():
+        yield value("core.in_flight_requests", float(sum(1 for _ in server.under_way())), cluster=cluster)
+        for path, device in audit.devices.items():
             yield value("audit.device_failing", float(bool(device.channel.failure)), device=path)
-        if core.tenant is not None:
-            yield from _mount_tables(core.tenant.namespaces.tenants(), cluster)
-            yield value("core.locked_users", core.lockout.count)
-            yield value("expire.num_leases", float(core.tenant.namespaces.leases.total))
-            yield value("expire.num_irrevocable_leases", float(core.tenant.namespaces.leases.irrevocable))
-            for limit in core.quotas.leases:
+        if (namespaces := server.namespaces) is not None:
+            yield from _mount_tables(namespaces.tenants(), cluster)
+            yield value("core.locked_users", server.lockout.count)
+            yield value("expire.num_leases", float(namespaces.leases.total))
+            yield value("expire.num_irrevocable_leases", float(namespaces.leases.irrevocable))
+            for limit in server.quotas.leases:
                 yield value("quota.lease_count.max", limit.max_leases, name=limit.name)
-                yield value("quota.lease_count.counter", core.tenant.namespaces.leases_of(limit), name=limit.name)
+                yield value("quota.lease_count.counter", namespaces.leases_of(limit), name=limit.name)
 
     def counted() -> Iterator[Value]:
-        for path, device in core.audit.devices.items():
+        for path, device in audit.devices.items():
             yield value("audit.device_missed_entries", device.channel.lost, device=path)
-        if (tenant := core.tenant) is not None:
-            cache = tenant.store.cache
+        if (namespaces := server.namespaces) is not None:
+            cache = namespaces.store.cache
             yield value("cache.hit", cache.hits)
             yield value("cache.miss", cache.misses)
             yield value("cache.write", cache.writes)
             yield value(
-                "barrier.estimated_encryptions", tenant.barrier.encryptions, term=str(tenant.barrier.keyring.active)
+                "barrier.estimated_encryptions",
+                namespaces.barrier.encryptions,
+                term=str(namespaces.barrier.keyring.active),
             )
 
-        for quota in core.quotas.rates:
-            yield value("quota.rate_limit.violation", core.quotas.meter(quota).refused, name=quota.name)
-        for limit in core.quotas.leases:
-            yield value("quota.lease_count.violation", core.quotas.refused_leases[limit.name], name=limit.name)
+        for quota in server.quotas.rates:
+            yield value("quota.rate_limit.violation", server.quotas.meter(quota).refused, name=quota.name)
+        for limit in server.quotas.leases:
+            yield value("quota.lease_count.violation", server.quotas.refused_leases[limit.name], name=limit.name)
 
-    for timing in getattr(core.physical, "timings", ()):  # some stores measure timings themselves
-        core.metrics.adopt(timing)
-    core.metrics.gauges("core", state)
-    core.metrics.counts("core", counted)
-    runtime.register(core.metrics)
+    for timing in getattr(seal.physical, "timings", ()):  # some stores measure timings themselves
+        metrics.adopt(timing)
+    metrics.gauges("core", state)
+    metrics.counts("core", counted)
+    runtime.register(metrics)
 
 
 def _mount_tables(tenants: Iterable[Tenant], cluster: str) -> Iterator[Value]:

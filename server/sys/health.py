@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from typing import TYPE_CHECKING, Annotated, Any
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ... import VAULT_VERSION, __version__
 from ...framework import Field, NoParams, Params, Response, read
@@ -13,10 +14,13 @@ from ...framework.errors import InvalidRequest, Sealed
 from ...framework.wire import parse_bool
 from ..cluster.turns import Turns
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
+    from ..audit import Broker
     from ..cluster.cluster import Cluster
+    from ..cluster.role import Role
+    from ..seal.unseal import SealCore
 
 
 class HealthParams(Params):
@@ -38,18 +42,33 @@ _NEVER = "0001-01-01T00:00:00Z"
 _NO_CLUSTER = {"leader_cluster_address": "", "performance_standby": False, "performance_standby_last_remote_wal": 0}
 
 
+class Dependencies(CommonDependencies, Protocol):
+    seal: SealCore
+    role: Role
+    raft: Cluster | None
+    audit: Broker
+
+    @property
+    def sealed(self) -> bool: ...
+
+    @property
+    def cluster(self) -> Mapping[str, str]: ...
+
+
 class HealthRoutes(SystemRoutes):
+    server: Dependencies
+
     @read("health", auth=False, sealed=True, node="this")
     async def health(self, req: CoreRequest, p: HealthParams) -> Response:
         """Show whether the server is initialized, unsealed and active. The status code depends on this."""
         codes = _codes(p)
-        core, role = self.core, self.core.role
-        initialized = await core.seal.initialized()
-        mode = "unknown" if core.sealed else "disabled"
+        server, role = self.server, self.server.role
+        initialized = await server.seal.initialized()
+        mode = "unknown" if server.sealed else "disabled"
         body: dict[str, Any] = {
             "initialized": initialized,
-            "sealed": core.sealed,
-            "standby": core.sealed or role.follows,
+            "sealed": server.sealed,
+            "standby": server.sealed or role.follows,
             "performance_standby": role.follows and role.reads_here,
             "replication_performance_mode": mode,
             "replication_dr_mode": mode,
@@ -61,26 +80,26 @@ class HealthRoutes(SystemRoutes):
             "clock_skew_ms": 0,
             "replication_primary_canary_age_ms": 0,
         }
-        if not core.sealed:
-            body |= core.cluster
+        if not server.sealed:
+            body |= server.cluster
         if role.removed:
             body["removed_from_cluster"] = True
         elif role.out:
             body["ha_connection_healthy"] = False
-        if core.seal.root_key.failing:
-            body["seal_failing"] = sorted(core.seal.root_key.failing)
-        if failing := core.audit.failures():
+        if server.seal.root_key.failing:
+            body["seal_failing"] = sorted(server.seal.root_key.failing)
+        if failing := server.audit.failures():
             body["audit_failing"] = failing
         return Response(data=body, status=codes[self._state(initialized)], bare=True)
 
     def _state(self, initialized: bool) -> str:
         """The state of the server: the name of the parameter that has its status code."""
-        core, role = self.core, self.core.role
+        server, role = self.server, self.server.role
         if role.removed:
             return "removedcode"
         if not initialized:
             return "uninitcode"
-        if core.sealed and not role.follows:
+        if server.sealed and not role.follows:
             return "sealedcode"
         if role.out:
             return "haunhealthycode"
@@ -91,12 +110,12 @@ class HealthRoutes(SystemRoutes):
     @read("leader", auth=False, sealed=True, in_namespaces=True, node="this")
     async def leader(self, req: CoreRequest, p: NoParams) -> Response:
         """Show which node is active."""
-        raft = self.core.raft
+        raft = self.server.raft
         if raft is None:
             return Response(data=await self._leader_of_store(), bare=True)
-        if self.core.sealed:
+        if self.server.sealed:
             raise Sealed
-        status, itself, role = raft.engine.status, raft.engine.leading, self.core.role
+        status, itself, role = raft.engine.status, raft.engine.leading, self.server.role
         leader = None if status.leader is None else await raft.ask(status.leader, again=False)
         answer = {
             "ha_enabled": True,
@@ -114,7 +133,7 @@ class HealthRoutes(SystemRoutes):
 
     async def _leader_of_store(self) -> dict[str, Any]:
         """The active node of servers that take turns with a shared store."""
-        role = self.core.role
+        role = self.server.role
         if not isinstance(role, Turns):
             return {"ha_enabled": False, "is_self": False, "active_time": _NEVER, "leader_address": "", **_NO_CLUSTER}
         return {
@@ -127,7 +146,7 @@ class HealthRoutes(SystemRoutes):
     @read("ha-status", in_namespaces=True)
     async def ha_status(self, req: CoreRequest, p: NoParams) -> Response:
         """List the nodes of the cluster."""
-        config, raft = self.core.config, self.core.raft
+        config, raft = self.server.config, self.server.raft
         if raft is not None:
             return Response(data={"nodes": await self._members(raft)}, flat=True)
         node = {

@@ -44,7 +44,7 @@ class HostRoutes(SystemRoutes):
     @read("config/state/sanitized", node="this")
     async def sanitized_config(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the server's configuration without secrets."""
-        config = self.core.config
+        config = self.server.config
         shown: dict[str, Any] = {**_FIXED}
         for name in (
             "allow_audit_log_prefixing", "api_addr", "cache_size", "cluster_addr", "cluster_name", "disable_cache",

@@ -74,7 +74,7 @@ class InternalRoutes(SystemRoutes):
         shown = _described_with_ttls(tenant, found[0]) | {
             "path": namespace.path.removeprefix(here.path) + found[0].entry.path
         }
-        seconds = int(self.core.config.keep_deleted_for)
+        seconds = int(self.server.config.keep_deleted_for)
         return shown | {"keep_deleted_for": seconds} if seconds else shown
 
     @read("internal/ui/resultant-acl", in_namespaces=True, node="any")

@@ -31,7 +31,9 @@ class LockedUserRoutes(SystemRoutes):
         for namespace in await stored(req.root, namespaces.below(here, deep=True)):
             with contextlib.suppress(NotFound):  # it is being deleted
                 await namespaces.tenant(namespace)  # loads its lockouts
-        locked = [each for each in self.core.lockout.locked(here, p.mount_accessor) if may_below(req, each[0].path)]
+        locked = [
+            each for each in req.tenant.current.lockout.locked(here, p.mount_accessor) if may_below(req, each[0].path)
+        ]
         by_namespace: list[dict[str, Any]] = []
         for namespace, mounts in locked or [(here, {})]:
             if p.mount_accessor:
@@ -50,7 +52,7 @@ class LockedUserRoutes(SystemRoutes):
     @update("locked-users/{mount_accessor:segment}/unlock/{alias_identifier:some}", writes=False, in_namespaces=True)
     async def unlock_user(self, req: CoreRequest, p: LockedUser) -> None:
         """Unlock a user."""
-        for namespace in self.core.lockout.namespaces_of(p.mount_accessor, p.alias_identifier):
+        for namespace in req.tenant.current.lockout.namespaces_of(p.mount_accessor, p.alias_identifier):
             if namespace.startswith(req.tenant.namespace.path) and not may_below(req, namespace):
                 raise PermissionDenied(hint=f"the user belongs to {namespace}, where your policies do not allow this")
-        await self.core.lockout.unlock(req.tenant, p.mount_accessor, p.alias_identifier)
+        await req.tenant.current.lockout.unlock(req.tenant, p.mount_accessor, p.alias_identifier)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
@@ -11,7 +11,10 @@ from ..logs import log_levels, logs
 from ..logs.log_levels import SHOWN
 from ..requests.request import CoreRequest
 from ..telemetry.monitor import Monitor
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..namespaces.tenant import Tenant
 
 _FORMATS = {"": "standard", "standard": "standard", "json": "json"}
 
@@ -30,8 +33,15 @@ class Watch(Params):
     log_format: Annotated[str, Field("standard or json.")] = ""
 
 
+class Dependencies(CommonDependencies, Protocol):
+    stopping: bool
+    tenant: Tenant | None
+
+
 class LoggerRoutes(SystemRoutes):
     """Logging. Levels that are set here apply until the server stops or they are changed again."""
+
+    server: Dependencies
 
     @read("loggers", node="this")
     async def read_loggers(self, req: CoreRequest, p: NoParams) -> dict[str, str]:
@@ -69,9 +79,9 @@ class LoggerRoutes(SystemRoutes):
             raise InvalidRequest("unknown log level")
         if (format := _FORMATS.get(p.log_format.strip().lower())) is None:
             raise InvalidRequest("unknown log format")
-        core, tenant = self.core, self.core.tenant
+        server, tenant = self.server, self.server.tenant
         watcher = Monitor(level, logs.FORMATS[format]())
-        lines = watcher.lines(lambda: core.stopping or core.tenant is not tenant)
+        lines = watcher.lines(lambda: server.stopping or server.tenant is not tenant)
         kind = JSON_LINES if format == "json" else "text/plain; charset=utf-8"
         return Response(stream=lines, headers={"Content-Type": kind})
 

@@ -165,12 +165,12 @@ class MountRoutes(SystemRoutes):
         if has_leases(req.tenant.router.get(point)):
             await req.tenant.revocations.revoke_prefix(point.rstrip("/"), tokens=False, persist=False)
         await req.tenant.intents.recover_mount(point)
-        await self.core.quotas.follow(req.root, req.tenant.namespace.path, point, "")
+        await req.tenant.current.quotas.follow(req.root, req.tenant.namespace.path, point, "")
 
         response = Response()
 
         async def finish() -> None:
-            done, seconds = await purge(), self.core.config.keep_deleted_for
+            done, seconds = await purge(), self.server.config.keep_deleted_for
             if seconds:
                 command = "auth" if is_auth else "secrets"
                 response.warnings = [
@@ -194,7 +194,7 @@ class MountRoutes(SystemRoutes):
         mount = req.tenant.router.get(point)
         if mount is None:
             raise InvalidRequest(f'cannot fetch sysview for path "{point}"')
-        config, server = mount.entry.config, self.core.config
+        config, server = mount.entry.config, self.server.config
         default = config.default_lease_ttl or int(server.default_lease_ttl)
         maximum = config.max_lease_ttl or int(server.max_lease_ttl)
         shown = config.wire()
@@ -262,7 +262,7 @@ class MountRoutes(SystemRoutes):
                     f"backend max lease TTL of {maximum} would be less than backend default lease TTL of {default}"
                 )
             raise InvalidRequest("given default lease TTL greater than given max lease TTL")
-        if not tuning and not maximum and default > (system := int(self.core.config.max_lease_ttl)):
+        if not tuning and not maximum and default > (system := int(self.server.config.max_lease_ttl)):
             raise InvalidRequest(f"given default lease TTL greater than system max lease TTL of {system}")
         return tuned
 

@@ -6,7 +6,7 @@ its new place. So both need the same permissions, and leave the same traces in t
 
 from __future__ import annotations
 
-from typing import Annotated, NamedTuple
+from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
 
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
@@ -21,7 +21,10 @@ from ..mounts.canonical import path_problem
 from ..mounts.mounts import Mount
 from ..requests.further import FurtherRequests
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..http.body_budget import BodyBudgets
 
 _MOST, _MOST_BYTES = 10_000, 32 << 20  # secrets, and bytes of their data, in one step
 _NAMED = 5  # secrets in warnings
@@ -54,7 +57,13 @@ class _Place(NamedTuple):
         return self.name[-1:] in ("", "/")
 
 
+class Dependencies(CommonDependencies, Protocol):
+    bodies: BodyBudgets
+
+
 class MoveRoutes(SystemRoutes):
+    server: Dependencies
+
     @update("move", in_namespaces=True, any_token=True)
     async def move_secrets(self, req: CoreRequest, p: MoveParams) -> Response:
         """Move a secret, or a folder of secrets, with all versions and metadata.
@@ -78,7 +87,7 @@ class MoveRoutes(SystemRoutes):
         if source.engine.family != target.engine.family:
             raise InvalidRequest(f"{source.point} and {target.point} have engines that cannot exchange secrets")
         owner = req.caller.entity_id or req.caller.key
-        transfer = _Transfer(self.core.bodies.of(_MOST_BYTES, authenticated=True), owner, remove=remove)
+        transfer = _Transfer(self.server.bodies.of(_MOST_BYTES, authenticated=True), owner, remove=remove)
         try:
             source, target = await self._all(transfer, source, target, remove=remove)
         finally:

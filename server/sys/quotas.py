@@ -47,7 +47,7 @@ class QuotaRoutes(SystemRoutes):
     @read("quotas/config", node="any")
     async def read_quota_config(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the settings for all rate limits."""
-        config = self.core.quotas.config
+        config = req.tenant.current.quotas.config
         return {
             "absolute_rate_limit_exempt_paths": config.absolute_exempt_paths,
             "enable_rate_limit_audit_logging": config.audit_logging,
@@ -67,7 +67,7 @@ class QuotaRoutes(SystemRoutes):
             tuple(p.absolute_rate_limit_exempt_paths),
         )
         req.root.put(CONFIG_KEY, config.dump())
-        req.on_commit(lambda: self.core.quotas.configure(config))
+        req.on_commit(lambda: req.tenant.current.quotas.configure(config))
 
     @list_("quotas/rate-limit", node="any")
     @list_("quotas/lease-count")
@@ -80,12 +80,12 @@ class QuotaRoutes(SystemRoutes):
         """Delete a limit."""
         kind = _kind(req)
         req.root.delete(f"{FOLDER}{kind}/{p.name}")
-        req.on_commit(lambda: self.core.quotas.remove(kind, p.name))
+        req.on_commit(lambda: req.tenant.current.quotas.remove(kind, p.name))
 
     @read("quotas/rate-limit/{name}", node="any")
     async def read_rate_limit(self, req: CoreRequest, p: QuotaName) -> dict[str, Any]:
         """Show a rate limit."""
-        return _shown(existing(self.core.quotas.rates.get(p.name)))
+        return _shown(existing(req.tenant.current.quotas.rates.get(p.name)))
 
     @update("quotas/rate-limit/{name}")
     async def write_rate_limit(self, req: CoreRequest, p: RateLimitParams) -> None:
@@ -99,7 +99,7 @@ class QuotaRoutes(SystemRoutes):
     @read("quotas/lease-count/{name}")
     async def read_lease_count(self, req: CoreRequest, p: QuotaName) -> dict[str, Any]:
         """Show a limit for the number of leases, with the current number."""
-        quota = existing(self.core.quotas.leases.get(p.name))
+        quota = existing(req.tenant.current.quotas.leases.get(p.name))
         if quota.is_watched:
             namespace, _ = req.tenant.namespaces.find(quota.namespace, "")
             index = (await req.tenant.namespaces.tenant(namespace)).leases.index
@@ -117,7 +117,7 @@ class QuotaRoutes(SystemRoutes):
             if other.scope == quota.scope and other.name != quota.name:
                 raise InvalidRequest(f'quota rule with similar properties exists under the name "{other.name}"')
         req.root.put(quota.key, quota.dump())
-        req.on_commit(lambda: self.core.quotas.put(quota))
+        req.on_commit(lambda: req.tenant.current.quotas.put(quota))
 
 
 def _kind(req: CoreRequest) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
@@ -15,10 +15,11 @@ from ..cluster.autopilot import AutopilotSettings, Health
 from ..cluster.proof import Answer
 from ..cluster.settings import JoinTarget
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..cluster.cluster import Cluster
+    from ..cluster.role import Role
 
 _TOKEN_SECONDS = 3600
 
@@ -58,14 +59,21 @@ class CommitsParams(Params):
     limit: Annotated[int, Field("Number of latest commits to show; 0 for all.", INT)] = 0
 
 
+class Dependencies(CommonDependencies, Protocol):
+    role: Role
+    raft: Cluster | None
+
+
 class RaftRoutes(SystemRoutes):
     """The cluster of this node, if it uses Raft storage."""
 
+    server: Dependencies
+
     @property
     def raft(self) -> Cluster:
-        if self.core.raft is None:
+        if self.server.raft is None:
             raise UnsupportedPath
-        return self.core.raft
+        return self.server.raft
 
     # Joining
 
@@ -148,7 +156,7 @@ class RaftRoutes(SystemRoutes):
 
     async def _let_another_lead(self, node: str) -> None:
         """If ``node`` is this leader, hand over and raise NeedsLeader: a leader cannot remove or demote itself."""
-        role = self.core.role
+        role = self.server.role
         if node == role.node and role.leads and not role.alone:
             await role.step_down(asking=1)
             with suppress(StoreError):

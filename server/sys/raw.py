@@ -97,7 +97,7 @@ class RawRoutes(SystemRoutes):
         return await req.root.get(p.path) if p.path else None
 
     def _serves_raw(self) -> None:
-        if not self.core.config.raw_storage_endpoint:
+        if not self.server.config.raw_storage_endpoint:
             raise unsupported_path()
 
 

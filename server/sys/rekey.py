@@ -8,14 +8,17 @@ and exist on servers with auto-unseal.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
 from ..requests.request import CoreRequest
 from ..seal.rekey import Rekey, rotate_status
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
 from .seal import PGP_KEYS, ShareParams, used
+
+if TYPE_CHECKING:
+    from ..namespaces.tenant import Tenant
 
 _BY_SHARES: Final[Mapping[str, Any]] = {
     "auth": False, "sealed": True, "by_shares": "rekey", "setting": "disable_unauthed_rekey_endpoints",
@@ -35,10 +38,19 @@ class CancelParams(Params):
     nonce: Annotated[str, Field("Nonce of the operation, from its status.")] = ""
 
 
+class Dependencies(CommonDependencies, Protocol):
+    rekey: Rekey
+    rekey_recovery: Rekey
+
+    def unsealed(self) -> Tenant: ...
+
+
 class RekeyRoutes(SystemRoutes):
+    server: Dependencies
+
     def _rekey(self, req: CoreRequest) -> Rekey:
-        self.core.unsealed()
-        return self.core.rekey_recovery if "recovery" in req.path else self.core.rekey
+        self.server.unsealed()
+        return self.server.rekey_recovery if "recovery" in req.path else self.server.rekey
 
     @read("rekey/init", "rekey-recovery-key/init", **_BY_SHARES)
     @read("rotate/root/init", "rotate/recovery/init")
@@ -65,7 +77,7 @@ class RekeyRoutes(SystemRoutes):
             rekey.cancel()
             return
         rekey.check_supported()
-        asked = self.core.config.enable_unauthenticated_access is not None and req.token is None
+        asked = self.server.config.enable_unauthenticated_access is not None and req.token is None
         rekey.cancel_named(p.nonce, needs_nonce=asked)
 
     @update("rekey/update", "rekey-recovery-key/update", **_BY_SHARES, writes=False)

@@ -48,7 +48,7 @@ class RemountRoutes(SystemRoutes):
         # and the leases that were issued in the meantime
         req.after_commit.append(partial(req.tenant.revocations.revoke_prefix_later, source.rstrip("/")))
         await req.tenant.mounts.replace(req.root, mount, replace(entry, path=target.removeprefix("auth/")))
-        await self.core.quotas.follow(req.root, req.tenant.namespace.path, source, target)
+        await req.tenant.current.quotas.follow(req.root, req.tenant.namespace.path, source, target)
         move = str(uuid.uuid4())
         req.on_commit(lambda: self._moved(move, source, target))
         return Response(

@@ -7,7 +7,7 @@ envelope. ``sys/generate-root-token/*`` is the same as ``generate-root``, but re
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import Unavailable
@@ -16,7 +16,13 @@ from ..requests.request import CoreRequest
 from ..seal.generate_root import decode_token, token_shape
 from ..seal.init import init_status, initialize
 from ..seal.rotation import configure_rotation, key_status, rotate, rotation_config
-from .base import SystemRoutes, measured
+from .base import CommonDependencies, SystemRoutes, measured
+
+if TYPE_CHECKING:
+    from ..cluster.role import Role
+    from ..namespaces.tenant import Tenant
+    from ..seal.generate_root import GenerateRoot
+    from ..seal.unseal import SealCore
 
 PGP_KEYS = "OpenPGP public keys to encrypt the shares, one per share, in base64 or armoured."
 
@@ -69,84 +75,97 @@ _BY_SHARES: Final[Mapping[str, Any]] = {
 }  # fmt: skip
 
 
+class Dependencies(CommonDependencies, Protocol):
+    seal: SealCore
+    role: Role
+    generate_root: GenerateRoot
+
+    @property
+    def sealed(self) -> bool: ...
+
+    def unsealed(self) -> Tenant: ...
+
+
 class SealRoutes(SystemRoutes):
+    server: Dependencies
+
     @read("init", auth=False, sealed=True, node="this")
     async def read_init(self, req: CoreRequest, p: NoParams) -> Response:
         """Show whether the server is initialized."""
-        return Response(data=await init_status(self.core.seal), bare=True)
+        return Response(data=await init_status(self.server.seal), bare=True)
 
     @update("init", auth=False, sealed=True, writes=False, node="this")
     async def init(self, req: CoreRequest, p: InitParams) -> Response:
         """Initialize the server: create its keys and the first root token."""
-        return Response(data=await initialize(self.core.seal, **used(p)), bare=True)
+        return Response(data=await initialize(self.server.seal, **used(p)), bare=True)
 
     @read("seal-status", auth=False, sealed=True, in_namespaces=True, node="this")
     async def seal_status(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the status of the seal."""
-        core, told = self.core, await self.core.seal.status()
-        if core.sealed and not core.role.follows:
+        server, told = self.server, await self.server.seal.status()
+        if server.sealed and not server.role.follows:
             told["sealed"] = True  # it can have its keys, but still be loading its data
-        if core.role.removed:
+        if server.role.removed:
             told["removed_from_cluster"] = True
         return Response(data=told, bare=True)
 
     @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True)
     async def seal_backend_status(self, req: CoreRequest, p: NoParams) -> Response:
         """Show whether the seal can currently unseal the server."""
-        return Response(data=self.core.seal.root_key.health(), bare=True)
+        return Response(data=self.server.seal.root_key.health(), bare=True)
 
     @update("unseal", auth=False, sealed=True, writes=False, node="this")
     @measured("core.unseal")
     async def unseal(self, req: CoreRequest, p: UnsealParams) -> Response:
         """Enter one share of the unseal key."""
-        return Response(data=await self.core.seal.unseal(p.key, p.reset, p.migrate), bare=True)
+        return Response(data=await self.server.seal.unseal(p.key, p.reset, p.migrate), bare=True)
 
     @update("seal", sudo=True, sealed=True, writes=False, node="this")
     @measured("core.seal")
     async def seal(self, req: CoreRequest, p: NoParams) -> None:
         """Seal the server: it discards its keys until it is unsealed again."""
         if req.token is not None:
-            await self.core.seal.seal()
+            await self.server.seal.seal()
             return
         # The request arrived while no token could be checked, so it must not undo an unseal that is in progress.
-        async with self.core.seal.lock:
-            if not self.core.seal.sealed:
+        async with self.server.seal.lock:
+            if not self.server.seal.sealed:
                 raise Unavailable("the server was being unsealed and could not check the token; try again")
 
     @update("step-down", sudo=True, writes=False)
     @measured("core.step_down")
     async def step_down(self, req: CoreRequest, p: NoParams) -> None:
         """Make another node the active one, if one can take over."""
-        await self.core.role.step_down(asking=1)
+        await self.server.role.step_down(asking=1)
 
     # The keyring
 
     @read("key-status")
     async def key_status(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the term of the encryption key, and how often it was used."""
-        return Response(data=key_status(self.core.seal), flat=True)
+        return Response(data=key_status(self.server.seal), flat=True)
 
     @update("rotate", "rotate/keyring", sudo=True, writes=False)
     async def rotate(self, req: CoreRequest, p: NoParams) -> None:
         """Use a new encryption key from now on. Existing data remains readable."""
-        async with self.core.seal.unsealed():
-            await rotate(self.core.seal)
+        async with self.server.seal.unsealed():
+            await rotate(self.server.seal)
 
     @update("rotate/root", sudo=True, writes=False)
     async def rotate_root(self, req: CoreRequest, p: NoParams) -> None:
         """Replace the root key, which protects the keyring. Key shares remain valid."""
-        async with self.core.seal.unsealed():
-            await self.core.seal.root_key.replace()
+        async with self.server.seal.unsealed():
+            await self.server.seal.root_key.replace()
 
     @read("rotate/config", "rotate/keyring/config", node="any")
     async def read_rotation(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show when the encryption key is rotated automatically."""
-        return rotation_config(self.core.seal)
+        return rotation_config(self.server.seal)
 
     @update("rotate/config", "rotate/keyring/config", writes=False)
     async def write_rotation(self, req: CoreRequest, p: RotationParams) -> None:
         """Set when the encryption key is rotated automatically."""
-        await configure_rotation(self.core.seal, **used(p))
+        await configure_rotation(self.server.seal, **used(p))
 
     # Generating root tokens
 
@@ -154,29 +173,29 @@ class SealRoutes(SystemRoutes):
     @read("generate-root-token/attempt")
     async def read_attempt(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the progress of generating a root token."""
-        self.core.unsealed()
-        return _attempt(req, await self.core.generate_root.status())
+        self.server.unsealed()
+        return _attempt(req, await self.server.generate_root.status())
 
     @update("generate-root/attempt", "generate-root", **_BY_SHARES, writes=False)
     @update("generate-root-token/attempt", writes=False)
     async def start_attempt(self, req: CoreRequest, p: AttemptParams) -> Response:
         """Start to generate a root token."""
-        self.core.unsealed()
-        return _attempt(req, await self.core.generate_root.init(p.otp, p.pgp_key))
+        self.server.unsealed()
+        return _attempt(req, await self.server.generate_root.init(p.otp, p.pgp_key))
 
     @delete("generate-root/attempt", "generate-root", **_BY_SHARES, writes=False)
     @delete("generate-root-token/attempt", writes=False)
     async def cancel_attempt(self, req: CoreRequest, p: NoParams) -> None:
         """Cancel generating a root token."""
-        self.core.unsealed()
-        self.core.generate_root.cancel()
+        self.server.unsealed()
+        self.server.generate_root.cancel()
 
     @update("generate-root/update", **_BY_SHARES, writes=False)
     @update("generate-root-token/update", writes=False)
     async def update_attempt(self, req: CoreRequest, p: ShareParams) -> Response:
         """Enter one key share. The last required one returns the encoded token."""
-        self.core.unsealed()
-        return _attempt(req, await self.core.generate_root.update(p.key, p.nonce))
+        self.server.unsealed()
+        return _attempt(req, await self.server.generate_root.update(p.key, p.nonce))
 
     @update("decode-token", auth=False, writes=False, in_namespaces=True, node="any")
     async def decode(self, req: CoreRequest, p: DecodeParams) -> dict[str, str]:

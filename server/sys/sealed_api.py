@@ -2,28 +2,32 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from ...framework import Context, Response
 from ...framework.errors import Sealed
 from ..requests.request import CoreRequest, Incoming
 from ..requests.uncancelled import run_to_end
-from .health import HealthRoutes
-from .metrics import MetricsRoutes
-from .pprof import ProfileRoutes
-from .raft import RaftRoutes
-from .rekey import RekeyRoutes
-from .seal import SealRoutes
-from .snapshots import SnapshotRoutes
+from . import health, metrics, pprof, raft, rekey, seal, snapshots
 
 if TYPE_CHECKING:
-    from ..core import Core
+    from ...framework.clock import Clock
+
+
+class Dependencies(
+    health.Dependencies, metrics.Dependencies, raft.Dependencies, rekey.Dependencies, seal.Dependencies,
+    snapshots.Dependencies, Protocol,
+):  # fmt: skip
+    """Everything that the routes of a sealed server use."""
 
 
 class RoutesWhileSealed(
-    HealthRoutes, MetricsRoutes, ProfileRoutes, RaftRoutes, RekeyRoutes, SealRoutes, SnapshotRoutes,
+    health.HealthRoutes, metrics.MetricsRoutes, pprof.ProfileRoutes, raft.RaftRoutes, rekey.RekeyRoutes,
+    seal.SealRoutes, snapshots.SnapshotRoutes,
 ):  # fmt: skip
     """The routes of a sealed server."""
+
+    server: Dependencies
 
 
 class SealedApi:
@@ -32,9 +36,9 @@ class SealedApi:
 
     routes = RoutesWhileSealed.routes
 
-    def __init__(self, core: Core) -> None:
-        self._engine = RoutesWhileSealed(Context("sys/", clock=core.clock), core)
-        self._core = core
+    def __init__(self, server: Dependencies, clock: Clock) -> None:
+        self._engine = RoutesWhileSealed(Context("sys/", clock=clock), server)
+        self._server = server
         self.operations: dict[str, set[str]] = {}
         self._by_shares: dict[str, str] = {}
         for route in RoutesWhileSealed.routes:
@@ -48,7 +52,7 @@ class SealedApi:
         if path not in self.operations:
             return False
         operation = self._by_shares.get(path)
-        return operation is None or not self._core.config.needs_token(operation)
+        return operation is None or not self._server.config.needs_token(operation)
 
     async def handle(self, incoming: Incoming) -> Response:
         """Answer a request for a path of ``sys/``. Raises CaveauError.

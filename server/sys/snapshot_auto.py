@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from dataclasses import asdict
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.clock import moment
@@ -14,7 +14,11 @@ from ...framework.wire import SECONDS
 from ..requests.request import CoreRequest
 from ..snapshots.schedule import CONFIGS, STATUSES, Schedule
 from ..snapshots.target import InFolder
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..snapshots.schedule import Schedules
+    from ..snapshots.server_snapshots import ServerSnapshots
 
 _TYPES = ("local", "aws-s3")
 _SECRETS = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")
@@ -51,16 +55,23 @@ class ScheduleParams(ScheduleName):
     aws_s3_kms_key: Annotated[str, Field("Id of the KMS key.")] = ""
 
 
+class Dependencies(CommonDependencies, Protocol):
+    schedules: Schedules
+    snapshots: ServerSnapshots
+
+
 class SnapshotAutoRoutes(SystemRoutes):
+    server: Dependencies
+
     @list_("storage/raft/snapshot-auto/config", sudo=True)
     async def list_schedules(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the schedules."""
-        return {"keys": existing(sorted(self.core.schedules.all))}
+        return {"keys": existing(sorted(self.server.schedules.all))}
 
     @read("storage/raft/snapshot-auto/config/{name}", sudo=True)
     async def read_schedule(self, req: CoreRequest, p: ScheduleName) -> dict[str, Any]:
         """Show a schedule, without its credentials."""
-        schedule = self.core.schedules.find(p.name)
+        schedule = self.server.schedules.find(p.name)
         shown = {**asdict(schedule), **schedule.options}
         local = schedule.options["storage_type"] == "local"
         other = "aws_s3_" if local else "local_"
@@ -73,8 +84,8 @@ class SnapshotAutoRoutes(SystemRoutes):
     @update("storage/raft/snapshot-auto/config/{name}", sudo=True)
     async def write_schedule(self, req: CoreRequest, p: ScheduleParams) -> Response | None:
         """Create or change a schedule, and take its first snapshot immediately. Missing settings keep their values."""
-        schedules = self.core.schedules
-        self.core.snapshots.store  # noqa: B018  # raises where the store has no snapshots
+        schedules = self.server.schedules
+        self.server.snapshots.store  # noqa: B018  # raises where the store has no snapshots
         old = schedules.all.get(p.name)
         had: dict[str, Any] = {**asdict(old), **old.options} if old else {}
         values = {key: had[key] if key in had and key not in p.given else getattr(p, key) for key in p.specs}
@@ -104,12 +115,12 @@ class SnapshotAutoRoutes(SystemRoutes):
         """Delete a schedule. Its snapshots remain."""
         req.root.delete(CONFIGS + p.name)
         req.root.delete(STATUSES + p.name)
-        req.on_commit(lambda: self.core.schedules.forget(p.name))
+        req.on_commit(lambda: self.server.schedules.forget(p.name))
 
     @read("storage/raft/snapshot-auto/status/{name}", sudo=True)
     async def schedule_status(self, req: CoreRequest, p: ScheduleName) -> dict[str, Any]:
         """Show the results of a schedule's last snapshots."""
-        schedules = self.core.schedules
+        schedules = self.server.schedules
         schedules.find(p.name)
         status = schedules.statuses[p.name]
         since, url = schedules.under_way.get(p.name, (0.0, ""))

@@ -6,21 +6,37 @@ The path contains ``raft`` as in Vault, but works for every store that can be co
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING, Protocol
 
 from ...framework import NoParams, Response, read, update
-from ...framework.errors import InvalidRequest, PermissionDenied, Sealed
+from ...framework.errors import InvalidRequest, PermissionDenied
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..namespaces.tenant import Tenant
+    from ..requests.request import Incoming
+    from ..snapshots.server_snapshots import ServerSnapshots
+
+
+class Dependencies(CommonDependencies, Protocol):
+    snapshots: ServerSnapshots
+
+    def unsealed(self) -> Tenant: ...
+
+    async def check_sender(self, incoming: Incoming) -> str: ...
 
 
 class SnapshotRoutes(SystemRoutes):
+    server: Dependencies
+
     @read("storage/raft/snapshot", streams=True)
     async def save_snapshot(self, req: CoreRequest, p: NoParams) -> Response:
         """Save a snapshot. The response is its file.
 
         All secrets in it are encrypted. To check and restore it, send it to the same path with POST.
         """
-        meta, content = await self.core.snapshots.save()
+        meta, content = await self.server.snapshots.save()
         name = f"caveau-{meta['time'].replace(':', '').partition('.')[0].rstrip('Z')}Z.snap"
         headers = {"Content-Type": "application/gzip", "Content-Disposition": f'attachment; filename="{name}"'}
         return Response(stream=content, headers=headers)
@@ -41,14 +57,14 @@ class SnapshotRoutes(SystemRoutes):
         An uninitialized server accepts a snapshot from anyone, just as anyone can initialize it.
         """
         if req.token is None:
-            await self.core.snapshots.check_uninitialized()
+            await self.server.snapshots.check_uninitialized()
         await self._restore(req, force=True)
 
     async def _restore(self, req: CoreRequest, *, force: bool) -> None:
         if req.incoming.content is None:
             raise InvalidRequest("the request body must be a snapshot")
         content = req.incoming.content if req.token is None else self._reauthorized(req, req.incoming.content)
-        await self.core.snapshots.restore(content, force=force, new=req.token is None)
+        await self.server.snapshots.restore(content, force=force, new=req.token is None)
 
     async def _reauthorized(self, req: CoreRequest, content: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         """Yield the request body, then check the token again. Raises PermissionDenied and Sealed.
@@ -57,10 +73,8 @@ class SnapshotRoutes(SystemRoutes):
         """
         async for chunk in content:
             yield chunk
-        tenant, pipeline = self.core.tenant, self.core.pipeline
-        if tenant is None or pipeline is None:
-            raise Sealed
+        tenant = self.server.unsealed()
         if not req.caller.num_uses:
-            await pipeline.check_sender(req.incoming)
+            await self.server.check_sender(req.incoming)
         elif await tenant.tokens.by_key(tenant.store, req.caller.key) is None:  # this request may be its last use
             raise PermissionDenied

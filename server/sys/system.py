@@ -5,15 +5,52 @@ from __future__ import annotations
 from importlib import import_module
 from pathlib import Path
 from pkgutil import iter_modules
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...framework import Context
 from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ...framework.routes import Declaration, Route
+from . import (
+    applied,
+    audit,
+    audit_log,
+    client_counting,
+    cors,
+    health,
+    loggers,
+    metrics,
+    moves,
+    raft,
+    rekey,
+    seal,
+    snapshot_auto,
+    snapshots,
+    ui_headers,
+    webhooks,
+)
 from .base import SystemRoutes
 
-if TYPE_CHECKING:
-    from ..core import Core
+
+class AllDependencies(
+    applied.Dependencies,
+    audit.Dependencies,
+    audit_log.Dependencies,
+    client_counting.Dependencies,
+    cors.Dependencies,
+    health.Dependencies,
+    loggers.Dependencies,
+    metrics.Dependencies,
+    moves.Dependencies,
+    raft.Dependencies,
+    rekey.Dependencies,
+    seal.Dependencies,
+    snapshot_auto.Dependencies,
+    snapshots.Dependencies,
+    ui_headers.Dependencies,
+    webhooks.Dependencies,
+    Protocol,
+):
+    """Everything that the routes of ``sys/`` use. Through this, the type checker verifies that the server has it."""
 
 
 def _resources() -> list[type[SystemRoutes]]:
@@ -47,5 +84,5 @@ class NamespaceSystem(System):
             raise
 
 
-def build(context: Context, core: Core) -> System:
-    return (NamespaceSystem if context.namespace else System)(context, core)
+def build(context: Context, server: AllDependencies) -> System:
+    return (NamespaceSystem if context.namespace else System)(context, server)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from functools import partial
 from string import capwords
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Protocol
 
 import orjson
 
@@ -15,7 +15,7 @@ from ...framework.errors import InvalidRequest, existing
 from ...framework.storage import ReadView
 from ...framework.wire import STRINGS, name_wire
 from ..requests.request import CoreRequest
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
 
 UI_HEADERS_KEY: Final = "core/ui-headers"
 _UNSAFE = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110, section 5.5
@@ -35,7 +35,13 @@ class HeaderParams(HeaderReadParams):
     values: Annotated[tuple[str, ...], Field("Values of the header.", STRINGS, answered="null")] = ()
 
 
+class Dependencies(CommonDependencies, Protocol):
+    ui_headers: Mapping[str, str]
+
+
 class UiHeaderRoutes(SystemRoutes):
+    server: Dependencies
+
     @list_("config/ui/headers", sudo=True, node="any")
     async def list_ui_headers(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the headers."""
@@ -75,7 +81,7 @@ class UiHeaderRoutes(SystemRoutes):
 
     def _put_ui_headers(self, req: CoreRequest, headers: dict[str, list[str]]) -> None:
         req.root.put(UI_HEADERS_KEY, orjson.dumps(headers))
-        req.on_commit(partial(setattr, self.core, "ui_headers", _as_sent(headers)))
+        req.on_commit(partial(setattr, self.server, "ui_headers", _as_sent(headers)))
 
 
 async def load_ui_headers(view: ReadView) -> dict[str, list[str]]:

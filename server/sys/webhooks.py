@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Protocol
 
 from ...framework import Field, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotActive, PermissionDenied, existing
@@ -15,7 +15,7 @@ from ..tokens.tokens import random_id
 from ..webhooks.gate import Owner, described, objection, owns
 from ..webhooks.webhook import Webhook
 from ..webhooks.webhooks import Webhooks, stored
-from .base import SystemRoutes
+from .base import CommonDependencies, SystemRoutes
 
 _MOST: Final = 100  # webhooks in a namespace
 _ID_LENGTH: Final = 12
@@ -31,12 +31,18 @@ class WebhookParams(WebhookName, fields_of=Webhook):
     ] = False
 
 
+class Dependencies(CommonDependencies, Protocol):
+    webhooks: Webhooks | None
+
+
 class WebhookRoutes(SystemRoutes):
+    server: Dependencies
+
     @property
     def _webhooks(self) -> Webhooks:
-        if self.core.webhooks is None:
+        if self.server.webhooks is None:
             raise NotActive
-        return self.core.webhooks
+        return self.server.webhooks
 
     @list_("events/webhooks", in_namespaces=True)
     async def list_webhooks(self, req: CoreRequest, p: PageParams) -> dict[str, Any]:

@@ -218,17 +218,17 @@ async def test_gauges_cover_the_namespaces_in_use(server):
 
 
 async def test_tokens_and_entities_are_counted_now_and_then(server):
-    before = {each.key: each.value for each in await usage.measure(server.core)}
+    before = {each.key: each.value for each in await usage.measure(server.core.namespaces)}
     await server.token(["default"])
     await server.call("update", "identity/entity", {"name": "e"})
-    after = {each.key: each.value for each in await usage.measure(server.core)}
+    after = {each.key: each.value for each in await usage.measure(server.core.namespaces)}
     labels = {"cluster": server.core.cluster["cluster_name"], "namespace": "root"}
     tokens = value("token.count", 0, **labels).key
     assert after[tokens] == before[tokens] + 1
     assert after[value("identity.num_entities", 0).key] == 1
     assert after[value("identity.entity.count", 0, **labels).key] == 1
     await server.seal()
-    assert await usage.measure(server.core) == []
+    assert await usage.measure(server.core.namespaces) == []
 
 
 @pytest.mark.parametrize("labelled", [False, True])
@@ -244,7 +244,7 @@ async def test_leases_are_counted_by_the_time_when_they_expire(labelled):
         await server.token(["default"], ttl=f"{minutes}m", at=f"{at}auth/token/create")
     found = {
         (dict(each.key.labels)["expiring"], dict(each.key.labels).get("namespace")): each.value
-        for each in await usage.measure(server.core)
+        for each in await usage.measure(server.core.namespaces)
         if each.key.name == "expire.leases.by_expiration"
     }
 
