@@ -7,8 +7,9 @@ from typing import Any
 
 from ..cli import environment
 from ..cli.command import Arity, Command
+from ..cli.errors import CommandError
 from ..cli.flags import Flag, Flags
-from ..cli.invocation import CommandError, Invocation
+from ..cli.invocation import Invocation
 from .config import AgentConfig
 
 _VAULT = {"address": "address", "ca-cert": "ca_cert", "ca-path": "ca_path", "client-cert": "client_cert",

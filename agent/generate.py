@@ -10,7 +10,8 @@ from typing import Any
 
 from ..cli import terminal
 from ..cli.client import ClientError
-from ..cli.invocation import CommandError, Invocation
+from ..cli.errors import CommandError
+from ..cli.invocation import Invocation
 from .config import TemplatesConfig
 from .sources import Key, Missing, Sources
 from .variables import left_out, objection

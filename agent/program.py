@@ -18,8 +18,9 @@ from ..cli.client import Client, ClientError, clean
 from ..cli.command import Arity, Command
 from ..cli.commands.kv_mount import mount_of
 from ..cli.durations import SECOND
+from ..cli.errors import CommandError
 from ..cli.flags import Flag, Flags
-from ..cli.invocation import CommandError, Invocation
+from ..cli.invocation import Invocation
 from ..framework.files import write_private
 from ..framework.records import dataclass
 from ..server.config import ConfigError, ServerConfig, parse_directive

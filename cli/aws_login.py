@@ -9,8 +9,8 @@ from base64 import b64encode
 from collections.abc import Mapping
 
 from ..clouds.aws import files
-from ..clouds.aws.hosts import sts_host
 from ..clouds.aws.signature import Credentials, signed
+from ..clouds.aws_hosts import sts_host
 
 _BODY = b"Action=GetCallerIdentity&Version=2011-06-15"
 _FORM = "application/x-www-form-urlencoded; charset=utf-8"

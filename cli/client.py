@@ -14,9 +14,9 @@ from urllib.parse import quote, urlencode, urljoin, urlsplit
 
 from . import durations, environment, token_store, transport, values
 from .envelope import Secret
+from .errors import SetupError, Shown
 from .files import NO_TEXT
 from .flags import Flags
-from .invocation import SetupError, Shown
 from .proxy import proxy_for
 from .transport import Headers, Response, TransportError
 
@@ -181,8 +181,9 @@ class Client:
         if settings.show and not preflight:
             from . import dry_run
 
-            render = dry_run.curl if settings.show == "curl" else dry_run.policy
-            raise Shown(render(settings, method, clean(path).lstrip("/"), shown_url, sent, content, query or {}))
+            if settings.show == "curl":
+                raise Shown(dry_run.curl(settings.address, settings.tls, method, shown_url, sent, content))
+            raise Shown(dry_run.policy(method, clean(path).lstrip("/"), query or {}))
         return shown_url, sent, content
 
     def _headers(self) -> dict[str, str | Sequence[str]]:

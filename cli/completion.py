@@ -13,13 +13,12 @@ import sys
 from pathlib import Path
 
 from .command import Command, find
+from .help import declared
 from .tree import ROOT
 
 
 def completions(line: str, cursor: int) -> list[str]:
     """What the word before the cursor can be. Nothing for arguments, for which the shell may offer files."""
-    from .main import declared
-
     *words, begun = line[:cursor].split(" ")
     node, _, rest = find(ROOT, [word for word in words[1:] if word])
     if begun.startswith("-"):

@@ -12,7 +12,7 @@ import yaml
 from ..framework import yamltext
 from ..server.apply.documents import Loader
 from . import files
-from .invocation import CommandError
+from .errors import CommandError
 
 
 def read(path: str) -> Mapping[str, Mapping[str, Any]]:

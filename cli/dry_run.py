@@ -7,8 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from .client import Settings
-from .transport import Headers
+from .transport import TLS, Address, Headers
 
 # Paths that require the sudo capability in addition to that of the operation.
 _SUDO = re.compile(
@@ -24,10 +23,7 @@ _CAPABILITIES = {
 }  # fmt: skip
 
 
-def curl(
-    settings: Settings, method: str, path: str, url: str, headers: Headers, content: bytes | None,
-    query: dict[str, Any],
-) -> str:  # fmt: skip
+def curl(address: Address, tls: TLS, method: str, url: str, headers: Headers, content: bytes | None) -> str:
     """The request as a curl command. The token is not in the text: the command reads it when it runs.
 
     Where this program is called ``vault``, there may be no ``caveau`` on the path.
@@ -36,7 +32,6 @@ def curl(
     words = ["curl"]
     if method != "GET":
         words.append(f"-X {method}")
-    tls = settings.tls
     if tls.skip_verify:
         words.append("--insecure")
     for option, value in (
@@ -44,8 +39,8 @@ def curl(
     ):  # fmt: skip
         if value:
             words.append(f"--{option} {_quote(value)}")
-    if settings.address.scheme == "unix":
-        words.append(f"--unix-socket {_quote(settings.address.host)}")
+    if address.scheme == "unix":
+        words.append(f"--unix-socket {_quote(address.host)}")
     for name in sorted(headers, key=lambda name: (name != "X-Vault-Request", name)):
         given = headers[name]
         for value in (given,) if isinstance(given, str) else given:
@@ -57,10 +52,7 @@ def curl(
     return " ".join(words)
 
 
-def policy(
-    settings: Settings, method: str, path: str, url: str, headers: Headers, content: bytes | None,
-    query: dict[str, Any],
-) -> str:  # fmt: skip
+def policy(method: str, path: str, query: dict[str, Any]) -> str:
     """A policy stanza that allows the request."""
     verb = "LIST" if "list" in query else "SCAN" if "scan" in query else method
     needed = _CAPABILITIES[verb] + (["sudo"] if _SUDO.fullmatch(path) else [])

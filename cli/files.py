@@ -7,7 +7,7 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from contextlib import AbstractContextManager, nullcontext
 from typing import IO
 
-from .invocation import CommandError
+from .errors import CommandError
 
 _UTF16 = (BOM_UTF16_LE, BOM_UTF16_BE)
 NO_TEXT = "is not UTF-8 text; encode other data first, for example as base64"

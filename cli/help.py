@@ -58,3 +58,8 @@ def _flags(flags: tuple[Flag, ...]) -> list[str]:
             text += f" Environment: VAULT_{flag.env} or BAO_{flag.env}."
         lines += ["", f"  -{flag.name}{shown}", terminal.wrap(text, " " * 6)]
     return lines
+
+
+def declared(command: Command) -> tuple[Flag, ...]:
+    """All flags that the command accepts."""
+    return (global_flags.HTTP if command.http else ()) + output_flags(command) + command.flags

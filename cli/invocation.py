@@ -10,26 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 from . import envelope, environment, terminal, values
 from .envelope import Secret
+from .errors import CommandError
 from .flags import Flags
 
 if TYPE_CHECKING:
     from .client import Client
-
-
-class CommandError(Exception):
-    """The command failed. The caller prints the message, and exits with ``code``."""
-
-    def __init__(self, message: str, code: int = 2) -> None:
-        super().__init__(message)
-        self.code = code
-
-
-class SetupError(Exception):
-    """The client cannot be created from the settings."""
-
-
-class Shown(Exception):
-    """The request was not sent. The message is the text to print instead."""
 
 
 class Invocation:

@@ -13,10 +13,11 @@ import sys
 from typing import TYPE_CHECKING
 
 from .command import Command, Group, find
-from .flags import Flag, Flags, UsageError
+from .flags import Flags, UsageError
 
 if TYPE_CHECKING:
-    from .invocation import CommandError, Invocation
+    from .errors import CommandError
+    from .invocation import Invocation
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -123,7 +124,9 @@ def _dispatch(arguments: list[str]) -> int:
 
 def _run(command: Command, arguments: list[str]) -> int:
     from . import flags, terminal
-    from .invocation import CommandError, Invocation, SetupError, Shown, chosen_format
+    from .errors import CommandError, SetupError, Shown
+    from .help import declared
+    from .invocation import Invocation, chosen_format
 
     dry, run = "", None
     try:
@@ -169,11 +172,3 @@ def _hint(run: Invocation, failure: CommandError) -> None:
 
     if hint := to_unseal(run, failure) or run.hint:
         terminal.warn(f"\n{hint}")
-
-
-def declared(command: Command) -> tuple[Flag, ...]:
-    """All flags that the command accepts."""
-    from . import global_flags
-    from .help import output_flags
-
-    return (global_flags.HTTP if command.http else ()) + output_flags(command) + command.flags

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 from . import terminal
 from .command import Command
+from .errors import CommandError
 from .flags import Flag, Flags
 from .global_flags import WITHOUT_EFFECT
-from .invocation import CommandError, Invocation
+from .invocation import Invocation
 
 if TYPE_CHECKING:
     from ..server.config import ServerConfig

@@ -7,8 +7,6 @@ from typing import Any
 
 import yaml
 
-from .values import Decimal
-
 # Words and numbers that some YAML readers do not parse as strings.
 _DOUBTFUL = re.compile(
     r"(?i:y|n)|[0-9]+(:[0-5]?[0-9])+(\.[0-9]*)?|[-+]?0o[0-7]+"
@@ -31,7 +29,7 @@ def _string(dumper: _Dumper, value: str) -> yaml.Node:
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style='"' if doubtful else None)
 
 
-def _decimal(dumper: _Dumper, value: Decimal) -> yaml.Node:
+def _decimal(dumper: _Dumper, value: float) -> yaml.Node:
     if value.is_integer() and abs(value) < _EXPONENT:
         return dumper.represent_int(int(value))
     written = repr(float(value))
@@ -41,7 +39,7 @@ def _decimal(dumper: _Dumper, value: Decimal) -> yaml.Node:
 
 
 _Dumper.add_representer(str, _string)
-_Dumper.add_representer(Decimal, _decimal)
+_Dumper.add_multi_representer(float, _decimal)  # only subclasses of float, which means values.Decimal
 
 
 def natural(key: str) -> list[tuple[int, int | str]]:

@@ -15,8 +15,8 @@ from typing import Final, Literal
 from urllib.parse import urlsplit
 
 from ..framework.errors import InvalidRequest
-from .aws.hosts import is_host_of
-from .azure.hosts import is_microsoft
+from .aws_hosts import is_host_of
+from .azure_hosts import is_microsoft
 
 ALLOWED_IN = "namespaces_with_server_credentials"
 """The directive of the server's configuration with the namespaces whose mounts may use them."""

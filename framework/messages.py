@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import field
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from .records import dataclass
 from .storage import View
 
-if TYPE_CHECKING:
-    from .secret_keeper import Caller
-
 T = TypeVar("T")
+Handler: TypeAlias = Callable[["Request", Any], Awaitable[Any]]
 
 
 class _Empty(dict[str, Any]):
@@ -36,6 +34,29 @@ JSON_LINES: Final = "application/x-ndjson"
 
 NOT_ASKED: Final = object()
 """The value of ``existing`` if the route has no ``exists`` method, or it was not called."""
+
+
+class Caller(Protocol):
+    """Somebody who asks the server to move or copy secrets. Whatever this involves is requested in their name, and
+    takes the same steps as a request from outside. All paths are relative to the mount."""
+
+    async def ask(
+        self,
+        op: str,
+        path: str,
+        data: Mapping[str, Any] = NOTHING,
+        handler: Handler | None = None,
+        *,
+        large: bool = False,
+    ) -> Response:
+        """Make a request. ``handler``: what to do instead of the route's handler, if the request is allowed.
+        ``large``: see ``Request``.
+
+        Raises PermissionDenied, and what the handler raises.
+        """
+
+    def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING) -> bool:
+        """Whether the policies allow a request, without making it."""
 
 
 class Client(Protocol):

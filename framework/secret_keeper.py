@@ -7,39 +7,14 @@ read them. It needs to know what their paths are, and which requests a user woul
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any, ClassVar, Protocol, TypeAlias
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Any, ClassVar
 
 from .clock import parse_rfc3339
 from .engine import Engine
-from .messages import NOTHING, Request, Response
+from .messages import Caller, Request
 from .records import dataclass
 from .storage import ReadView
-
-Handler: TypeAlias = Callable[[Request, Any], Awaitable[Any]]
-
-
-class Caller(Protocol):
-    """Somebody who asks the server to move or copy secrets. Whatever this involves is requested in their name, and
-    takes the same steps as a request from outside. All paths are relative to the mount."""
-
-    async def ask(
-        self,
-        op: str,
-        path: str,
-        data: Mapping[str, Any] = NOTHING,
-        handler: Handler | None = None,
-        *,
-        large: bool = False,
-    ) -> Response:
-        """Make a request. ``handler``: what to do instead of the route's handler, if the request is allowed.
-        ``large``: see ``Request``.
-
-        Raises PermissionDenied, and what the handler raises.
-        """
-
-    def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING) -> bool:
-        """Whether the policies allow a request, without making it."""
 
 
 async def nothing(req: Request, p: Any) -> None:

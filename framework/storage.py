@@ -11,8 +11,6 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
-from .errors import StoreError
-
 
 class ReadView(Protocol):
     """Reads below one prefix: the storage of a mount, or the whole store."""
@@ -135,6 +133,6 @@ class ExclusiveStore(Protocol):
         """The address announced by the server that is using the store, or used it last; empty if there is none. Raises
         StoreError."""
 
-    async def deposed(self) -> StoreError:
+    async def deposed(self) -> Exception:
         """Return when another server is using the store, or may be, with the reason. From then on this server can
         neither read nor write, and its cached data may be outdated."""

@@ -2,7 +2,7 @@
 
 ``experiments`` are texts that say what a cluster is like and what happens when. They are performed on a ``cluster`` of
 nodes (``node``, without servers around them). Its ``hosts`` are processes on this machine, behind slow ``links``, or
-they are a ``simulation``. Other programs can take part if they have the methods of ``experiments.perform.System``. A
+they are a ``simulation``. Other programs can take part if they have the methods of ``perform.System``. A
 ``timeline`` shows what happened, and ``comparison`` whether two groups of runs differ.
 
 ``study`` consists of such experiments, and measures where the time of a commit goes. ``running`` in ``command`` reads

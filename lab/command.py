@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ..cli.command import Arity, Command
+from ..cli.errors import CommandError
 from ..cli.flags import Flag
-from ..cli.invocation import CommandError, Invocation
+from ..cli.invocation import Invocation
 
 if TYPE_CHECKING:
     from .study import Findings
@@ -56,7 +57,7 @@ def lab(run: Invocation) -> int:
     elif name := next((name for name in ("seed", "runs", "program", "page") if run.flags.given(name)), ""):
         raise CommandError(f"-{name} is for experiments. Name a file with one: caveau lab -{name}=... failover.txt", 1)
     if run.flags.on("compare"):
-        from .experiments.command import compare
+        from .experiment_command import compare
 
         return compare(run)
     folder = Path(run.flags.text("pictures")) if run.flags.text("pictures") else None
@@ -66,7 +67,7 @@ def lab(run: Invocation) -> int:
         Path(run.flags.text("csv")).touch()  # also
     try:
         if run.args:
-            from .experiments.command import experiment
+            from .experiment_command import experiment
 
             return experiment(run, _place, _wait)
         return _running(run, folder) if run.flags.on("running") else _study(run, folder)
@@ -131,7 +132,7 @@ def _prose(text: list[str]) -> list[str]:
 
 
 def _measure(run: Invocation) -> Findings:
-    from .experiments.command import given
+    from .experiment_command import given
     from .study import FULL, QUICK, study
 
     what = given(run)

@@ -21,10 +21,9 @@ from collections.abc import Mapping
 from functools import partial
 from math import inf
 
-from .arrival import Receiver
 from .line import UNANSWERED, Line
-from .owners import owner
 from .shape import Link, Pair
+from .sockets import Receiver, owner
 
 Route = tuple[str, int, str, int, int, int]
 

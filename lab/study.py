@@ -13,10 +13,10 @@ from .experiments.conditions import Conditions
 from .experiments.experiment import Experiment
 from .experiments.language import read
 from .experiments.measures import MEASURES
-from .experiments.perform import perform
 from .experiments.run import Run
 from .laboratory import cluster
 from .load import Load
+from .perform import perform
 from .prediction import Parts, predict, quantile
 from .shape import Link, Site
 

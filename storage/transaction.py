@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from ..framework.errors import InvalidRequest
-from .cache import MISSING
-from .history import Window
-from .pending_commit import PendingCommit
+from .cache import MISSING, Cache
+from .history import History, Window
+from .pending_commit import Pending, PendingCommit
 
 if TYPE_CHECKING:
     from ..framework.storage import View
-    from .store import Store
+
 
 Names = list[str]  # the class below has a method named list
 
@@ -20,6 +20,19 @@ Names = list[str]  # the class below has a method named list
 LARGE = 1 << 20
 """Values of more bytes are encrypted in steps."""
 _SLACK = 4096
+
+
+class TransactionSource(Protocol):
+    """The internals of ``Store`` that a transaction reads from. They are private to this package."""
+
+    cache: Cache
+    _pending: dict[str, Pending]
+    _history: History
+    _sequence: int
+
+    async def get(self, key: str) -> bytes | None: ...
+    async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names: ...
+    def _extend(self, txn: Transaction) -> None: ...
 
 
 class Transaction:
@@ -30,7 +43,7 @@ class Transaction:
 
     __slots__ = ("_callbacks", "_depends", "_large", "_reads", "_start", "_store", "_windows", "_writes")
 
-    def __init__(self, store: Store, start: int) -> None:
+    def __init__(self, store: TransactionSource, start: int) -> None:
         self._store = store
         self._start = start
         self._reads: dict[str, bytes | None] = {}

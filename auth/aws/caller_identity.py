@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from ...clouds.aws.api import FORM, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...clouds.aws.config import url as url_of
-from ...clouds.aws.hosts import PARTITIONS, is_host_of, regional_host
+from ...clouds.aws_hosts import PARTITIONS, is_host_of, regional_host
 from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest
 from ...framework.jsontext import loads

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-from ...clouds.azure.hosts import cloud
+from ...clouds.azure_hosts import cloud
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass

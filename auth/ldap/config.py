@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from typing import Annotated, Any
 
@@ -139,9 +139,6 @@ class Config(StoredRole, DirectorySettings):
     def check(self) -> None:
         """Raise InvalidRequest if a setting is wrong."""
         self.check_directory()
-        with extra("ldap", "the auth method ldap"):
-            from .directory import check_filter
-
         check_filter("userfilter", self.search_filter, ("UserAttr", "Username"))
         if self.groupfilter:
             check_filter("groupfilter", self.groupfilter, ("Username", "UserDN"))
@@ -157,6 +154,25 @@ class ConfigParams(TokenParams, fields_of=Config):
 def filled(template: str, values: Mapping[str, str]) -> str:
     """Replace the variables in a filter by ``values``, which must already be escaped."""
     return _VARIABLE.sub(lambda found: values[found[1]], template)
+
+
+def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
+    """Raise InvalidRequest unless ``template`` is a filter with no variables other than ``variables``."""
+    with extra("ldap", "the auth method ldap"):
+        from ldap3.core.exceptions import LDAPException, LDAPInvalidFilterError
+        from ldap3.operation.search import parse_filter
+
+    try:
+        text = filled(template, dict.fromkeys(variables, "x"))
+    except KeyError:
+        text = "{{"
+    if "{{" in text:
+        names = " and ".join(f"{{{{.{name}}}}}" for name in variables)
+        raise InvalidRequest(f"invalid {setting}: it can contain {names}, and no other template actions")
+    try:
+        parse_filter(text, None, False, True, None, False)  # type: ignore[no-untyped-call]
+    except (LDAPInvalidFilterError, LDAPException):
+        raise InvalidRequest(f"invalid {setting}: not a filter such as (uid={{{{.Username}}}})") from None
 
 
 class Configured(StoredConfig[Config]):

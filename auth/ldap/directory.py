@@ -11,12 +11,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 import ldap3
-from ldap3.core.exceptions import LDAPException, LDAPInvalidDnError, LDAPInvalidFilterError
-from ldap3.operation.search import parse_filter
+from ldap3.core.exceptions import LDAPInvalidDnError
 from ldap3.utils.conv import escape_bytes, escape_filter_chars
 from ldap3.utils.dn import escape_rdn, parse_dn
 
-from ...framework.errors import InvalidRequest
 from ...framework.ldap.connection import ANY, NO_VERDICT, Busy, DirectoryConnection, DirectoryError
 from ...framework.records import dataclass
 from .config import USER_FILTER, Config, filled
@@ -214,21 +212,6 @@ class Directory(DirectoryConnection):
         base = self._config.groupdn or _domain(dn)
         any_of = "".join(f"(objectSid={escape_bytes(sid)})" for sid in sids)
         return [_common_name(group) for group, _ in self.search(base, f"(|{any_of})", [])]
-
-
-def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
-    """Raise InvalidRequest unless ``template`` is a filter with no variables other than ``variables``."""
-    try:
-        text = filled(template, dict.fromkeys(variables, "x"))
-    except KeyError:
-        text = "{{"
-    if "{{" in text:
-        names = " and ".join(f"{{{{.{name}}}}}" for name in variables)
-        raise InvalidRequest(f"invalid {setting}: it can contain {names}, and no other template actions")
-    try:
-        parse_filter(text, None, False, True, None, False)  # type: ignore[no-untyped-call]
-    except (LDAPInvalidFilterError, LDAPException):
-        raise InvalidRequest(f"invalid {setting}: not a filter such as (uid={{{{.Username}}}})") from None
 
 
 def _common_name(text: str) -> str:

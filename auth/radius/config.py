@@ -64,9 +64,9 @@ def refuse_root(policies: Iterable[str]) -> None:
         raise InvalidRequest("root policy cannot be granted by an auth method")
 
 
-def _import_client() -> None:
+def _import_pyrad() -> None:
     with extra("radius", "the auth method radius"):
-        from . import client  # noqa: F401
+        import pyrad.packet  # noqa: F401
 
 
 class Configured(ShownConfig[Config]):
@@ -77,7 +77,7 @@ class Configured(ShownConfig[Config]):
     @update("config", exists="config_exists")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the RADIUS server. A change affects only the settings in the request."""
-        await asyncio.to_thread(_import_client)  # so that a missing package is noticed now
+        await asyncio.to_thread(_import_pyrad)  # so that a missing package is noticed now
         old = await self.config(req.storage) or Config()
         config = old.changed(p, req.data)
         req.storage.put(KEY, config.dump())

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from .. import pairs, terminal
 from ..command import ONE, Command
+from ..errors import CommandError, SetupError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation, SetupError
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ...server.apply.entry import Folder

@@ -6,8 +6,9 @@ from typing import Any
 
 from .. import global_flags, values
 from ..command import ONE, Command, Group, Lazy
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .data import data_argument
 
 

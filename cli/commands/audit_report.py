@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 from .. import durations, terminal
 from ..command import Arity, Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ...server.anomalies.log import AuditLog

@@ -9,8 +9,9 @@ from .. import global_flags, pairs, second_factor, values
 from ..client import APIError
 from ..command import ONE, Arity, Command
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 AFTER = Flag("after", "string", "Start after this key; the key itself need not exist.")
 LIMIT = Flag("limit", "int", "List at most this many keys. The default is all.")

@@ -21,8 +21,9 @@ from ... import __version__
 from .. import durations, outputs, terminal
 from ..client import ClientError
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _POLLED = {
     "config": ("config.json", {"config": "sys/config/state/sanitized"}),

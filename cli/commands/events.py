@@ -8,8 +8,9 @@ from types import FrameType
 
 from .. import durations
 from ..command import ONE, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 
 class _TimeIsUp(Exception):

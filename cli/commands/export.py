@@ -7,8 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ..command import ONE, Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ...server.apply.exporting import Files

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from ..command import ONE, Arity, Command, Group
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _HOLDER = (Flag("user", "string", "Name of the user's entity."), Flag("group", "string", "Name of the group."))
 _DRY_RUN = Flag("dry-run", "bool", "Show the warnings and the resulting grants, but change nothing.")

@@ -10,8 +10,9 @@ from .. import envelope, terminal, values
 from ..client import ClientError
 from ..command import ONE, Arity, Command, Group, Lazy
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .data import data_argument, keys, path_argument
 from .kv_mount import MOUNT, VERSIONS, Place, halves, is_missing, locate, versions
 

@@ -7,8 +7,9 @@ from typing import Any
 
 from .. import durations, terminal
 from ..command import ONE, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .kv import section, titled
 from .kv_mount import MOUNT, Place, is_missing, locate
 

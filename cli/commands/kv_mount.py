@@ -7,8 +7,9 @@ from typing import Any, NamedTuple
 
 from ..client import APIError, Client, ClientError, clean
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .data import path_argument
 
 MOUNT = Flag("mount", "string", "The path of the mount. The argument is then the path inside the mount. "

@@ -7,8 +7,9 @@ from typing import Any
 from ..client import APIError
 from ..command import ONE, Arity, Command
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .data import data_argument
 from .kv import written
 from .kv_mount import MOUNT, Place, halves, locate

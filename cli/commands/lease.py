@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from .. import durations, terminal
 from ..command import ONE, Arity, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 
 def lookup(run: Invocation) -> int:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from ... import __version__
 from ..command import Arity, Command, Group
-from ..invocation import CommandError, Invocation
+from ..errors import CommandError
+from ..invocation import Invocation
 
 
 def version(run: Invocation) -> int:

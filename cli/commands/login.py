@@ -10,8 +10,9 @@ from .. import environment, files, pairs, second_factor, terminal, token_store
 from ..client import Client, ClientError
 from ..command import Arity, Command
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from ..okta_login import showing_number
 
 SERVICE_ACCOUNT_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"

@@ -7,8 +7,9 @@ from typing import Any
 
 from .. import second_factor
 from ..command import ONE, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _SELF = "identity/mfa/self"
 _CURRENT_CODE = "Code from your current authenticator, or a recovery code: "

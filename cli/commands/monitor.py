@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _LEVELS = ("trace", "debug", "info", "warn", "error")
 _FORMATS = ("standard", "json")

@@ -8,8 +8,9 @@ from typing import Any, NamedTuple
 
 from .. import durations, global_flags, values
 from ..command import ONE, Arity, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 POLL_SECONDS = 0.2
 

@@ -8,8 +8,9 @@ from .. import envelope, files, global_flags, terminal, values
 from ..client import opened
 from ..command import ONE, Arity, Command, Group
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .data import path_argument
 from .operator_keys import pgp_keys
 from .status import show_seal_status

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 
 from .. import files, terminal, values
 from ..command import Arity, Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ...server.adoption.report import Report, Told

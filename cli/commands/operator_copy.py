@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 
 from .. import environment, files, terminal
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ..client import Client

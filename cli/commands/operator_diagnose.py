@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 from ... import __version__
 from .. import environment, terminal
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ...server.diagnose import Check

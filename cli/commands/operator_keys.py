@@ -5,7 +5,8 @@ from __future__ import annotations
 import base64
 
 from .. import files
-from ..invocation import CommandError, Invocation
+from ..errors import CommandError
+from ..invocation import Invocation
 
 
 def pgp_keys(run: Invocation, flag: str) -> list[str]:

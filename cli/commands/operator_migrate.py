@@ -9,8 +9,9 @@ import os
 from ...framework.errors import CaveauError
 from .. import values
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _log = logging.getLogger(__name__)
 

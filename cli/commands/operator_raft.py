@@ -6,8 +6,9 @@ from typing import Any
 
 from .. import durations, files, terminal, values
 from ..command import Command, Group, Lazy
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _PATH = "sys/storage/raft"
 

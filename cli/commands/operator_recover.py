@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from .. import terminal, values
 from ..command import Arity, Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ...storage.raft.repair import Position

@@ -9,8 +9,9 @@ from typing import Any, NamedTuple
 
 from .. import terminal, values
 from ..command import Arity, Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .operator_keys import pgp_keys, share_argument
 
 

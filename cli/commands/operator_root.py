@@ -10,8 +10,9 @@ from typing import Any
 from .. import files, terminal, values
 from ..client import APIError
 from ..command import Arity, Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .operator_keys import pgp_keys, share_argument
 
 _ORDER = ("nonce", "started", "progress", "required", "complete", "encoded_token", "encoded_root_token",

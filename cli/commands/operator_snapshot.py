@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from .. import files, outputs, terminal, values
 from ..client import APIError, ClientError
 from ..command import ONE, Arity, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
 from ..global_flags import WITHOUT_EFFECT
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .data import keys
 
 if TYPE_CHECKING:

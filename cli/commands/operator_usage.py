@@ -8,8 +8,9 @@ from typing import Any
 from .. import values
 from ..client import opened
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _COUNTS = {
     "entity_clients": "Entity Clients", "non_entity_clients": "Non-Entity clients", "secret_syncs": "Secret syncs",

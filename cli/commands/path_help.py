@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from .. import values
 from ..command import ONE, Command
-from ..invocation import CommandError, Invocation
+from ..errors import CommandError
+from ..invocation import Invocation
 from .data import path_argument
 
 

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 from .. import pairs, values
 from ..client import ClientError, clean
 from ..command import Arity, Command, Group, Lazy
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from cryptography import x509

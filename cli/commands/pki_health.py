@@ -8,8 +8,9 @@ from typing import Any
 from .. import files
 from ..client import APIError, ClientError
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from .pki_checks import (
     CHECKS,
     CRITICAL,

@@ -6,8 +6,9 @@ from typing import Any
 
 from .. import envelope, global_flags, values
 from ..command import ONE, Arity, Command, Group, Lazy
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 TYPES = ("auth", "database", "secret")
 _NUMBERS = {"": 0, "auth": 1, "database": 2, "secret": 3}  # types as the API's original client sends them

@@ -6,8 +6,9 @@ from typing import Any
 
 from .. import envelope, values
 from ..command import ONE, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _CATALOG = "sys/plugins/runtimes/catalog"
 _NUMBERS = {"container": 1}  # types as the API's original client sends them

@@ -8,7 +8,8 @@ import os
 from .. import files, terminal
 from ..client import opened
 from ..command import ONE, Arity, Command, Group
-from ..invocation import CommandError, Invocation
+from ..errors import CommandError
+from ..invocation import Invocation
 from .apply import FLAGS, described
 
 

@@ -15,8 +15,9 @@ from .. import files, terminal
 from ..client import APIError
 from ..command import Arity, Command
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 _KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
 _EXTENSIONS = (

@@ -8,7 +8,8 @@ from typing import Any
 from .. import terminal, values
 from ..client import ClientError
 from ..command import Arity, Command
-from ..invocation import CommandError, Invocation
+from ..errors import CommandError
+from ..invocation import Invocation
 
 # The original's order. Optional keys are omitted if the server omits them.
 _SEAL_KEYS = ("type", "initialized", "sealed", "t", "n", "progress", "nonce", "version")

@@ -8,8 +8,9 @@ from .. import durations
 from ..client import opened
 from ..command import Arity, Command, Group
 from ..envelope import Secret
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 ACCESSOR = Flag("accessor", "bool", "The argument is an accessor, not a token.")
 

@@ -11,7 +11,8 @@ from typing import Any
 from .. import files, pairs
 from ..client import ClientError
 from ..command import Command, Group
-from ..invocation import CommandError, Invocation
+from ..errors import CommandError
+from ..invocation import Invocation
 
 _PATH = re.compile(r"(?P<mount>.+)/keys/(?P<name>[^/]+)")
 _REFUSED = 3

@@ -8,8 +8,9 @@ from urllib.parse import quote, unquote
 
 from .. import terminal
 from ..command import ONE, Arity, Command, Group
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 
 if TYPE_CHECKING:
     from ..client import Client

@@ -12,8 +12,9 @@ from ...framework.files import write_private
 from .. import terminal
 from ..client import ClientError
 from ..command import Command
+from ..errors import CommandError
 from ..flags import Flag
-from ..invocation import CommandError, Invocation
+from ..invocation import Invocation
 from . import configuration, plan, program, recovery, report
 from .first_login import Server
 from .service import Service, service

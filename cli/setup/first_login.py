@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ..client import APIError, Client, ClientError, Settings
-from ..invocation import CommandError
+from ..errors import CommandError
 from ..transport import TLS, parse_address
 from .service import Service
 from .site import Site

@@ -6,7 +6,7 @@ import contextlib
 import sys
 from pathlib import Path
 
-from ..invocation import CommandError
+from ..errors import CommandError
 from . import configuration, program
 from .service import Service
 from .site import Site, is_taken

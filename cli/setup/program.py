@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ... import __version__
-from ..invocation import CommandError
+from ..errors import CommandError
 
 LINK = Path("/usr/local/bin/caveau")
 COPIES = Path("/usr/local/lib/caveau")

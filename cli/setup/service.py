@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Protocol
 
-from ..invocation import CommandError
+from ..errors import CommandError
 from .program import LINK
 from .site import USER, Site, is_taken
 

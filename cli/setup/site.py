@@ -9,8 +9,8 @@ import socket
 from pathlib import Path
 from typing import NamedTuple
 
+from ..errors import CommandError
 from ..flags import Flags
-from ..invocation import CommandError
 
 USER = "caveau"
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?|[0-9a-fA-F:]*:[0-9a-fA-F:.]*")

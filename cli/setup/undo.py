@@ -6,7 +6,8 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from ..invocation import CommandError, Invocation
+from ..errors import CommandError
+from ..invocation import Invocation
 from . import configuration, program, report
 from .service import run_tool, service
 from .site import USER, Site

@@ -18,10 +18,10 @@ from ...framework.errors import InvalidRequest, ServiceFailed
 from ...framework.http_client import BaseHttpClient, TransportError
 from ...framework.records import dataclass
 from ...framework.retries import FAULTS, AwsRetries
+from ..aws_hosts import partition, regional_host
 from ..own_credentials import Permission, check_recipients
 from .arn import Principal
 from .config import AwsConfig, url
-from .hosts import partition, regional_host
 from .identity import OwnCredentials
 from .signature import Credentials, signed
 

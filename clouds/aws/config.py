@@ -11,7 +11,7 @@ from ...framework.records import dataclass
 from ...framework.schedules import AutomatedRotation, given_schedule
 from ...framework.stored_config import check_url, still_sent
 from ...framework.wire import LINE
-from .hosts import is_host_of, partition, partition_of, regional_host
+from ..aws_hosts import is_host_of, partition, partition_of, regional_host
 from .signature import Credentials
 
 

@@ -19,8 +19,8 @@ from urllib.parse import quote, urlencode
 from ...framework.clock import Clock, parse_rfc3339
 from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, TransportError
 from ...framework.messages import NOTHING
+from ..aws_hosts import sts_host
 from . import files
-from .hosts import sts_host
 from .signature import Credentials
 
 METADATA = "AWS_EC2_METADATA_SERVICE_ENDPOINT"

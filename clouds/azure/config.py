@@ -14,7 +14,7 @@ from ...framework.records import dataclass
 from ...framework.schedules import AutomatedRotation, given_schedule
 from ...framework.stored_config import check_url, still_sent
 from ...framework.wire import LINE, SECONDS
-from .hosts import cloud
+from ..azure_hosts import cloud
 
 _ENDPOINTS = ("login_endpoint", "management_endpoint", "graph_endpoint")
 _ENVIRONMENT = {"tenant_id": "AZURE_TENANT_ID", "environment": "AZURE_ENVIRONMENT", "client_id": "AZURE_CLIENT_ID"}

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Annotated, Any
 
 from ...clouds.aws.config import AwsConfig, url
-from ...clouds.aws.hosts import PARTITIONS, partition_of, regional_host
 from ...clouds.aws.rotation import AwsRoot
+from ...clouds.aws_hosts import PARTITIONS, partition_of, regional_host
 from ...framework import Field, NoParams, Params, Request, Response, read, update
 from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.records import dataclass

@@ -5,18 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...framework.adoption import NewMount, OldMount, moment, report_unknown, reported, seconds
 from ...framework.storage import View
 from ...framework.stored_record import tuples
 from ..stored_roles import FOLDER
-from .config import Config
+from .config import Config, Configured
 from .role import Role
 from .static_role import StaticRole, StaticSecret
-
-if TYPE_CHECKING:
-    from .azure import Azure
 
 _DURATIONS = (
     "explicit_max_ttl", "identity_token_ttl", "max_ttl", "root_password_ttl", "rotation_period", "rotation_window",
@@ -29,7 +26,7 @@ _OF_ROLES = {
 _OF_STATIC_ROLES = {"application_object_id", "metadata", "ttl"}
 
 
-async def adopt(engine: Azure, old: OldMount, new: NewMount) -> None:
+async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
     with reported(new, "config"):
         stored = old.json("config")
         if stored is not None:
@@ -53,7 +50,7 @@ async def adopt(engine: Azure, old: OldMount, new: NewMount) -> None:
             static.check()
 
 
-async def _keep_config(view: View, engine: Azure, config: Config) -> None:
+async def _keep_config(view: View, engine: Configured, config: Config) -> None:
     engine.keep(view, Config(), config)
 
 

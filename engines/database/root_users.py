@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from ...framework import Intent, Request, recover, update
 from ..failures import telling_failure
-from .connections import ConnectionName, ConnectionRoutes
-from .root_passwords import rotation
+from .connections import ConnectionName, ConnectionRoutes, rotation
 
 
 class RootUserRoutes(ConnectionRoutes):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...clouds.gcp.keys import key_file
 from ...framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
@@ -12,11 +12,8 @@ from ...framework.errors import InvalidRequest
 from ...framework.storage import View
 from . import resources
 from .accounts import KEY, Account
-from .config import Config
+from .config import Config, Configured
 from .impersonated_accounts import ImpersonatedAccount
-
-if TYPE_CHECKING:
-    from .gcp import Gcp
 
 _NAMES = {
     "CredentialsRaw": "credentials", "TTL": "ttl", "MaxTTL": "max_ttl", "ServiceAccountEmail": "service_account_email",
@@ -29,7 +26,7 @@ _OF_ACCOUNTS = {
 _DURATIONS = ("ttl", "max_ttl", "identity_token_ttl", "rotation_period", "rotation_window")
 
 
-async def adopt(engine: Gcp, old: OldMount, new: NewMount) -> None:
+async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
     with reported(new, "config"):
         if stored := old.json("config"):
             config = _config(stored).scheduled(Config(), engine.clock.time())
@@ -52,7 +49,7 @@ async def adopt(engine: Gcp, old: OldMount, new: NewMount) -> None:
         new.leave("roleset", f"{count} changes were interrupted: look in Google for service accounts that nobody uses")
 
 
-async def _keep_config(view: View, engine: Gcp, config: Config) -> None:
+async def _keep_config(view: View, engine: Configured, config: Config) -> None:
     engine.keep(view, Config(), config)
 
 

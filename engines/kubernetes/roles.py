@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any, Self
@@ -18,7 +19,7 @@ from ...framework.settings import Settings
 from ...framework.wire import COMMA_STRINGS, LOWER_NAME, PAIRS, SECONDS, format_duration
 from .. import stored_roles
 from ..name_templates import render
-from . import manifests
+from . import rbac_rules
 
 NAME_TEMPLATE = (
     '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) unix_time (random 24)'
@@ -162,12 +163,12 @@ async def check_texts(role: Role, now: float) -> list[str]:
             warnings.append("allowed_kubernetes_namespace_selector is empty and so allows all namespaces")
     if role.generated_role_rules:
         try:
-            rules = await run_in_thread(manifests.rules, role.generated_role_rules)
+            rules = await run_in_thread(rbac_rules.rules, role.generated_role_rules)
         except ValueError as error:
             raise InvalidRequest(
                 f"failed to parse 'generated_role_rules' as k8s.io/api/rbac/v1/Policy object: {error}"
             ) from None
-        warnings += manifests.warnings(rules)
+        warnings += rbac_rules.warnings(rules)
     object_name(role, "role", "token", now)
     if 0 < role.token_default_ttl < SHORTEST_SECONDS or 0 < role.token_max_ttl < SHORTEST_SECONDS:
         warnings.append("Kubernetes creates no tokens for less than 10 minutes")
@@ -183,8 +184,13 @@ async def check_texts(role: Role, now: float) -> list[str]:
 def object_name(role: Role, role_name: str, display_name: str, now: float) -> str:
     """Return the name of new objects. Raises InvalidRequest if the template is wrong."""
     fields = {"DisplayName": display_name, "RoleName": role_name}
-    return manifests.valid_name(render(role.name_template or NAME_TEMPLATE, fields, now))
+    return valid_name(render(role.name_template or NAME_TEMPLATE, fields, now))
 
 
 def _unique(values: Any) -> tuple[str, ...]:
     return tuple(dict.fromkeys(values))
+
+
+def valid_name(name: str) -> str:
+    """Return ``name`` without the characters that names of service accounts cannot have."""
+    return re.sub(r"[^a-z0-9.-]+", "-", name.lower()).strip("-.")

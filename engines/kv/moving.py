@@ -14,8 +14,8 @@ from orjson import Fragment
 from ...framework import jsonpieces
 from ...framework.clock import parse_rfc3339, rfc3339
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.messages import Request
-from ...framework.secret_keeper import Caller, Kept, nothing
+from ...framework.messages import Caller, Request
+from ...framework.secret_keeper import Kept, nothing
 from ...framework.storage import ReadView
 from .records import Config, Secret, Whole, deleted_at, is_readable, parts, version_of
 from .secrets import Secrets

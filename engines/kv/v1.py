@@ -17,10 +17,10 @@ from ...framework.clock import rfc3339
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest, NotFound, Unavailable, existing
 from ...framework.jsontext import loads
-from ...framework.messages import Request, Response
+from ...framework.messages import Caller, Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import delete, list_, read, scan, update
-from ...framework.secret_keeper import Caller, Kept, SecretKeeper
+from ...framework.secret_keeper import Kept, SecretKeeper
 from ...framework.storage import ReadView, View
 from ...framework.wire import parse_duration
 from . import paths

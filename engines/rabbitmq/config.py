@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, TypeVar
 
-from ...framework import Context, Field, NoParams, Params, Request, read, update
+from ...framework import Context, Field, Intent, NoParams, Params, Request, read, recover, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 from ...framework.settings import Settings
-from ...framework.storage import ReadView
-from ...framework.stored_config import StoredConfig, check_url
+from ...framework.storage import ReadView, View
+from ...framework.stored_config import KEY, StoredConfig, check_url
 from ...framework.wire import SECONDS
-from ..accounts import AccountEngine
+from .. import passwords
+from ..accounts import AccountEngine, AccountFailed, Event, PasswordChanges, Refused
 from ..name_templates import render
 from .connection import Connection, Login
 from .management import Management
-from .root_password import ROOT, RootPassword
 
 LEASE = "lease"
 
 T = TypeVar("T")
+ROOT = "root"
+"""The name of the password. There are no others."""
+PASSWORD_LENGTH = 36
 
 
 class ConnectionParams(Params, fields_of=Connection):
@@ -122,3 +125,72 @@ def _completed(p: ConnectionParams, old: Connection) -> Connection:
             raise InvalidRequest(f"missing {name}")
     check_url("connection_uri", new.connection_uri)
     return new
+
+
+class RootAccount:
+    """Implements ``Account`` of ``engines/accounts``."""
+
+    def __init__(self, rabbitmq: Management, login: Login) -> None:
+        self._rabbitmq = rabbitmq
+        self._login = login
+
+    async def accepts(self, password: str) -> bool:
+        try:
+            await self._rabbitmq.check(replace(self._login, passwords=(password,)))
+        except ApiError as error:
+            if error.answered == 401:
+                return False
+            raise AccountFailed(str(error)) from None
+        return True
+
+    async def change(self, password: str) -> None:
+        try:
+            await self._rabbitmq.change_password(self._login, password)
+        except ApiError as error:
+            refused = 400 <= error.answered < 500
+            raise (Refused if refused else AccountFailed)(str(error)) from None
+
+
+class RootPassword(PasswordChanges[Connection]):
+    kind = "root"
+    engine: ConfigRoutes
+
+    async def stored(self, view: ReadView, name: str) -> Connection | None:
+        return await self.engine.config(view)
+
+    def put(self, view: View, name: str, record: Connection) -> None:
+        view.put(KEY, record.dump())
+
+    def password(self, record: Connection) -> str:
+        return record.password
+
+    def changed(self, record: Connection, password: str, now: float) -> Connection:
+        return replace(record, password=password, due=record.due_after(now))
+
+    def identity(self, record: Connection) -> Mapping[str, str]:
+        return {"connection_uri": record.connection_uri, "username": record.username}
+
+    def event(self, name: str, record: Connection) -> Event:
+        return Event(["rabbitmq/root-rotate"], "rotate-root", {})
+
+    async def check(self, name: str, record: Connection) -> None:
+        await self.engine.rabbitmq.check(await self.engine.login())
+
+    async def account(self, name: str, record: Connection) -> RootAccount:
+        return RootAccount(self.engine.rabbitmq, await self.engine.login())
+
+    async def new_password(self, name: str, record: Connection) -> str:
+        return await passwords.generate(self.engine.system, record.password_policy, PASSWORD_LENGTH)
+
+
+class RootUserRoutes(ConfigRoutes):
+    @update("rotate-root", external=True)
+    async def rotate_root(self, req: Request, p: NoParams) -> None:
+        """Give the root user a new password, which only the server knows."""
+        await self.connection()  # there must be one
+        await self.root.change(ROOT)
+
+    @recover("root")
+    async def settle_root(self, req: Request, intent: Intent) -> None:
+        """Complete a change of the password that was interrupted."""
+        await self.root.settle(intent)

@@ -10,9 +10,8 @@ from .. import passwords
 from ..failures import telling_failure
 from ..name_templates import render
 from ..stored_roles import RoleName
-from .config import ConfigRoutes, Lifetimes
+from .config import PASSWORD_LENGTH, ConfigRoutes, Lifetimes
 from .roles import RabbitmqRoles
-from .root_password import PASSWORD_LENGTH
 
 _USERNAME = '{{ printf "%s-%s" (.DisplayName) (uuid) }}'
 _CREATE = "rabbitmq/creds-create"  # the type of event

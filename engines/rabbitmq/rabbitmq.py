@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from .config import RootUserRoutes
 from .credentials import CredentialRoutes
-from .root_user import RootUserRoutes
 
 
 class RabbitMq(CredentialRoutes, RootUserRoutes):

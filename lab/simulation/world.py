@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import logging
+import os
 import random
+import signal
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from ...storage.raft.consensus.timeouts import Timeouts
 from ..cluster import Cluster
 from ..experiments.experiment import Experiment
-from ..experiments.perform import perform
+from ..experiments.outcomes import Outcome
 from ..experiments.run import Run
+from ..perform import perform
 from .hosts import SimulatedHost
 from .loop import simulate
 from .wires import Wires
@@ -28,3 +34,22 @@ async def _perform(experiment: Experiment, seed: int) -> Run:
     cluster = Cluster(names, [SimulatedHost(name, names, wires, chance, timeouts) for name in names], wires)
     await cluster.start()
     return await perform(experiment, cluster)
+
+
+def outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[Outcome]:
+    """In the order of the seeds."""
+    with ProcessPoolExecutor(os.cpu_count(), initializer=_begin) as pool:
+        try:
+            yield from pool.map(partial(_outcome, experiment), seeds)
+        except BaseException:
+            pool.shutdown(cancel_futures=True)  # the runs that have begun are short
+            raise
+
+
+def _begin() -> None:
+    logging.disable()
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the process that waits for this one
+
+
+def _outcome(experiment: Experiment, seed: int) -> Outcome:
+    return Outcome.of(simulated(experiment, seed), seed)

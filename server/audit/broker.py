@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from ..config import ServerConfig
     from ..namespaces.tenant import Tenant
     from ..requests.request import Incoming
-    from .entry import Entries, Formatter
+    from .record import Entries
 
 
 FAILURES = "audit.log_request_failure", "audit.log_response_failure"
@@ -197,7 +197,7 @@ class Broker(Devices):
     def _now(self) -> bytes:
         return rfc3339(self._clock.time()).encode()
 
-    def _format(self, record: Record, now: bytes) -> dict[Formatter, Entries]:
+    def _format(self, record: Record, now: bytes) -> dict[object, Entries]:
         return {each.formatter: each.formatter.entries(record, now) for each in tuple(self.devices.values())}
 
     def post(self, record: Record, now: bytes = b"") -> None:

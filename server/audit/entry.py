@@ -26,11 +26,11 @@ from ...framework.errors import (
     UnsupportedPath,
 )
 from ...framework.messages import WrapInfo
-from ...framework.records import dataclass
 from ..filters import condition, exclusions, without
 from . import jsonx
 from .hashing import Hash, Hasher, clear, hidden
 from .options import Options
+from .record import Entries, Frame
 
 if TYPE_CHECKING:
     from ..mounts.mounts import Mount
@@ -56,27 +56,6 @@ _ERRORS: Final = (
     (Unavailable, "unavailable"),
     (CaveauError, "internal error"),
 )
-
-
-Entries = tuple[bytes, bytes]
-"""The lines of a request and of its response. Each is empty if it is not due, or the device filters it out."""
-
-
-@dataclass(frozen=True, slots=True)
-class Frame:
-    """The JSON that all entries with the same token, policy decision, mount and operation share.
-
-    It is cached by the identity of these objects, so they must exist as long as it does (``keeps_alive``). Of a mount,
-    this is only its entry: the mount itself would keep all of a deleted namespace in memory.
-    """
-
-    keeps_alive: tuple[object, ...]
-    request_start: bytes  # the entry of a request, from its time to ``request``
-    response_start: bytes  # the entry of a response, from its time to ``request``
-    request_fields: bytes  # the part of ``request`` between its id and its path
-    response_end: bytes  # the last fields of ``response``
-    plain_request_keys: frozenset[str]  # fields that are not hashed
-    plain_response_keys: frozenset[str]
 
 
 class Formatter:

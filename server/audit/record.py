@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 import orjson
 
 from ...framework import Response
-from ...framework.errors import CaveauError, UnsupportedOperation, UnsupportedPath
+from ...framework.errors import (
+    CaveauError,
+    UnsupportedOperation,
+    UnsupportedPath,
+)
 from ...framework.records import dataclass
 
 if TYPE_CHECKING:
@@ -18,19 +22,49 @@ if TYPE_CHECKING:
     from ..policy import Decision
     from ..requests.request import CoreRequest, Incoming
     from ..tokens.tokens import TokenEntry
-    from .broker import Broker
     from .channel import Group
-    from .entry import Entries, Formatter, Frame
+
 
 _READS: Final = frozenset({"read", "list", "scan"})
 _LONG: Final = 32 << 10  # bytes of JSON; to hash 2,000 values of 16 bytes takes 4 ms
+Entries = tuple[bytes, bytes]
+"""The lines of a request and of its response. Each is empty if it is not due, or the device filters it out."""
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """The JSON that all entries with the same token, policy decision, mount and operation share.
+
+    It is cached by the identity of these objects, so they must exist as long as it does (``keeps_alive``). Of a mount,
+    this is only its entry: the mount itself would keep all of a deleted namespace in memory.
+    """
+
+    keeps_alive: tuple[object, ...]
+    request_start: bytes  # the entry of a request, from its time to ``request``
+    response_start: bytes  # the entry of a response, from its time to ``request``
+    request_fields: bytes  # the part of ``request`` between its id and its path
+    response_end: bytes  # the last fields of ``response``
+    plain_request_keys: frozenset[str]  # fields that are not hashed
+    plain_response_keys: frozenset[str]
+
+
+class Recorder(Protocol):
+    """The part of the audit broker that a record uses to get its entries written."""
+
+    @property
+    def closed(self) -> bool: ...
+    @property
+    def headers(self) -> Mapping[str, bool]: ...
+    def turn(self) -> object: ...
+    def post(self, record: Record) -> None: ...
+    async def recorded(self, record: Record) -> None: ...
 
 
 @dataclass(slots=True, eq=False)
 class Record:
     """The data that is known about a request so far. The pipeline adds to it, and the entries are created from it."""
 
-    _broker: Broker
+    _broker: Recorder
     incoming: Incoming
     _tenant: Tenant
     op: str
@@ -45,13 +79,15 @@ class Record:
     gone: bool = False  # whether there will be neither a response nor an error
     given: TokenEntry | None = None  # the token in the response
     data_json: bytes = b""  # of the response's data, if it is short
-    texts: dict[Formatter, tuple[Frame, bytes]] | None = None  # the request's part, until there is a response
-    lines: dict[Formatter, Entries] | None = None  # if they were created in advance
+    texts: dict[object, tuple[Frame, bytes]] | None = (
+        None  # by formatter: the request's part, until there is a response
+    )
+    lines: dict[object, Entries] | None = None  # by formatter, if they were created in advance
     asked: list[Group] | None = None  # the groups of the request's entry, after it is written
     answered: list[Group] | None = None  # the groups of the response's entry
 
     @classmethod
-    def of_the_first_device(cls, broker: Broker, req: CoreRequest) -> Record:
+    def of_the_first_device(cls, broker: Recorder, req: CoreRequest) -> Record:
         """Create the record of the request that enables the first device. The request itself could not be recorded, but
         its response is."""
         record = cls(broker, req.incoming, req.tenant, req.op, req.tenant.namespace)

@@ -19,19 +19,17 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
-from ...framework.stored_record import StoredRecord
 from ...storage.raft.interface import Server
 from ...storage.seals.shamir import ShamirSeal
 from ..config import split_address
 from ..seal.root_key import SHAMIR_KEY
 from . import proof
+from .local_node import LocalNode, MemberRecord
 from .proof import Answer
 from .settings import NODE
 
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
-    from .cluster import Cluster
 
 NODES = "core/raft/node/"
 """The prefix of the records of the members. The rest of the key is the node's id."""
@@ -40,18 +38,8 @@ _CHALLENGE_SECONDS = 600.0
 _CHALLENGES = 1000
 
 
-@dataclass(frozen=True, slots=True)
-class MemberRecord(StoredRecord):
-    """What the cluster stores about each member, besides its address. ``non_voter``: whether autopilot must not promote
-    it. ``admission``: a random id, which tells the node from an earlier one with the same node id; empty for the first
-    node."""
-
-    non_voter: bool = False
-    admission: str = ""
-
-
 class Admission:
-    def __init__(self, cluster: Cluster, seal: SealCore) -> None:
+    def __init__(self, cluster: LocalNode, seal: SealCore) -> None:
         self._cluster, self._seal = cluster, seal
         self._challenges: dict[str, tuple[float, bytes]] = {}  # by node: expiry and secret, oldest first
         self._admitting = asyncio.Lock()  # otherwise concurrent requests could use one join token or one node ID

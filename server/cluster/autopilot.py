@@ -6,7 +6,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 from ...framework import Field
 from ...framework.errors import CaveauError, InvalidRequest
@@ -15,9 +15,7 @@ from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS
 from ...storage.raft.interface import Peer, Server, Status
-
-if TYPE_CHECKING:
-    from .cluster import Cluster
+from .local_node import LocalNode
 
 _log = logging.getLogger(__name__)
 
@@ -68,7 +66,7 @@ class Health:
 class Autopilot:
     """Promotes and removes members. Only knows what happened since this node became the leader."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: LocalNode) -> None:
         self._cluster = cluster
         self._since: dict[str, tuple[bool, float]] = {}  # by node: whether it is healthy, and since when
         self._known: dict[str, float] = {}  # by node: when this leader began to watch it

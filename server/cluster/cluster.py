@@ -25,16 +25,17 @@ from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, MembershipRefused, NotLeader, Server
 from ...storage.raft.transport.tls import ALPN, give_up_unanswered, name_of
 from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
+from ..http.answer import Handle
 from ..seal.unseal import SealCore
-from .admission import NODES, Admission, MemberRecord
+from .admission import NODES, Admission
 from .autopilot import Autopilot
 from .certificates import LIFE, RENEWED, Credentials
 from .hello import Answering, Description
 from .joining import Joining
+from .local_node import MemberRecord
 from .measures import Measures
 from .peer_unseal import PeerUnseal, forget
 from .port import FORWARD, HELLO, Port
-from .request_forwarder import Handle
 from .rotation import AUTHORITY, Rotation
 from .store import ClusterStore
 
@@ -63,7 +64,7 @@ class Cluster(Listener):
         self.port.protocols[ALPN] = store.transport.protocol
         self.port.protocols[HELLO] = partial(Answering, self._introduce)
         self.autopilot = Autopilot(self)
-        self.rotation = Rotation(self, store.settings.authority_period)
+        self.rotation = Rotation(self, self.autopilot, store.settings.authority_period)
         self.admission: Admission
         self.joining: Joining
         self.peer_unseal: PeerUnseal | None = None

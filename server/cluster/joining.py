@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from http.client import RemoteDisconnected
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import orjson
 from cryptography.hazmat.primitives import serialization
@@ -33,11 +33,9 @@ from ..seal.shares import ShareConfig
 from ..seal.unseal import Invitation, SealCore
 from . import proof
 from .certificates import SKEW, Credentials
+from .local_node import LocalNode
 from .proof import Answer
 from .settings import JoinTarget
-
-if TYPE_CHECKING:
-    from .cluster import Cluster
 
 _log = logging.getLogger(__name__)
 
@@ -55,7 +53,7 @@ class Refused(StoreError):
 class Joining:
     """The attempts of this node to join a cluster."""
 
-    def __init__(self, cluster: Cluster, seal: SealCore) -> None:
+    def __init__(self, cluster: LocalNode, seal: SealCore) -> None:
         self._cluster, self._seal = cluster, seal
         self._tasks = tasks.Group()
         self.admitted = False  # the cluster has admitted this node, even if no data has arrived yet

@@ -30,11 +30,11 @@ from ...framework.files import write_private
 from ...storage.raft.interface import Server
 from .certificates import Credentials, admission_of
 from .hello import Answering
+from .local_node import LocalNode
 from .port import OPEN
 
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
-    from .cluster import Cluster
 
 _log = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ class PeerUnseal:
     """The exchange of the root key between members. ``record``: writes to the audit devices that this node unseals the
     node with the given id; raises CaveauError."""
 
-    def __init__(self, cluster: Cluster, seal: SealCore, record: Callable[[str], Awaitable[None]]) -> None:
+    def __init__(self, cluster: LocalNode, seal: SealCore, record: Callable[[str], Awaitable[None]]) -> None:
         self._cluster, self._seal, self._record = cluster, seal, record
         self._file = cluster.store.settings.path / _FILE
         self._asking: asyncio.Task[None] | None = None

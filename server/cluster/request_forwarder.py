@@ -11,7 +11,7 @@ import asyncio
 import base64
 import socket
 import struct
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
@@ -23,8 +23,8 @@ from ...framework.errors import NoActiveNode, NotActive, StoreError, Unavailable
 from ...framework.records import dataclass
 from ..config import ListenerConfig
 from ..config.directives import settings_when_forwarded
-from ..http.answer import Answer, errors
-from ..http.connections import Server
+from ..http.answer import Answer, Handle, errors
+from ..http.connection import Server
 from ..http.http_request import HttpRequest
 from ..requests.request import Incoming
 from .answering_node import READS
@@ -32,7 +32,6 @@ from .answering_node import READS
 if TYPE_CHECKING:
     from .cluster import Cluster
 
-Handle = Callable[[HttpRequest, str], Awaitable[Answer]]
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 _CLIENT, _CERTIFICATES, _ID = "X-Caveau-Client", "X-Caveau-Client-Certificate", "X-Caveau-Request-Id"

@@ -9,15 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed
 from . import certificates
+from .autopilot import Autopilot
 from .certificates import Authority
-
-if TYPE_CHECKING:
-    from .cluster import Cluster
+from .local_node import LocalNode
 
 _log = logging.getLogger(__name__)
 
@@ -28,8 +27,8 @@ _WELL_SECONDS = 60.0
 class Rotation:
     """The current authority and its replacement. ``period``: seconds until it is replaced automatically; 0: never."""
 
-    def __init__(self, cluster: Cluster, period: float) -> None:
-        self._cluster, self._period = cluster, period
+    def __init__(self, cluster: LocalNode, autopilot: Autopilot, period: float) -> None:
+        self._cluster, self._autopilot, self._period = cluster, autopilot, period
         self._authority: Authority | None = None
         self._since = 0  # the last log entry when this node loaded the authority
         self._warned: set[str] = set()
@@ -107,10 +106,9 @@ class Rotation:
             await self._cluster.renew()
 
     async def _all_well(self, now: float) -> bool:
-        autopilot = self._cluster.autopilot
         missing = {
             each.server.id
-            for each in autopilot.look(await autopilot.settings())
+            for each in self._autopilot.look(await self._autopilot.settings())
             if each.server.id != self._cluster.node
             and (not each.healthy or now - each.stable < _WELL_SECONDS or each.last < self._since)
         }

@@ -1,7 +1,5 @@
 """The server's configuration: frozen values, read from HCL or JSON files and the environment."""
 
-from .address import join_address as join_address
-from .address import split_address as split_address
 from .effect import without_effect as without_effect
 from .errors import ConfigError as ConfigError
 from .listener import ListenerConfig as ListenerConfig
@@ -19,3 +17,5 @@ from .model import ServerConfig as ServerConfig
 from .model import StorageConfig as StorageConfig
 from .model import TelemetryConfig as TelemetryConfig
 from .model import UserLockoutConfig as UserLockoutConfig
+from .values import join_address as join_address
+from .values import split_address as split_address

@@ -13,12 +13,12 @@ from typing import Any, TypeVar
 from ...framework.files import decoded
 from ...framework.wire import parse_bool
 from . import acme
-from .address import join_address, split_address
 from .decode import decode
 from .directives import directives
 from .errors import ConfigError
 from .listener import ListenerConfig
 from .model import PEER, SealConfig, ServerConfig, UserLockoutConfig
+from .values import join_address, split_address
 
 _T = TypeVar("_T")
 

@@ -22,6 +22,8 @@ from ...framework.wire import INT, parse_bool, parse_duration, type_name
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 CERT_DECODER_NAMES = ("URL", "BASE64", "PEM", "DER", "RFC9440", "ENVOY")
 Headers: TypeAlias = Mapping[str, Mapping[str, str]]
+DEFAULT_PORT = 8200
+_FORM = re.compile(r"(?:\[(?P<six>[^\[\]]*)\]|(?P<host>[^\[\]:]*))(?::(?P<port>\d{1,5}))?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,3 +252,18 @@ OPTIONS = Kind(_options)
 RESPONSE_HEADERS = Kind(_response_headers)
 LOG_LEVEL = choice("", "trace", "debug", "info", "warn", "error", notice="info", warning="warn", err="error")
 LOG_FORMAT = choice("standard", "json", **{"": "standard"})
+
+
+def split_address(text: str) -> tuple[str, int]:
+    """Return host and port. The host ``""`` means every address, IPv4 and IPv6. Raises ValueError."""
+    form = _FORM.fullmatch(text)
+    if form is None:
+        raise ValueError(f"{text[:64]!r} is no address: write HOST:PORT, and an IPv6 address as [ADDRESS]:PORT")
+    port = int(form["port"] or DEFAULT_PORT)
+    if port > 65535:
+        raise ValueError(f"port {port} is out of range")
+    return form["six"] or form["host"] or "", port
+
+
+def join_address(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

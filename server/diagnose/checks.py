@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import platform
 import resource
-import shutil
 import ssl
 from collections.abc import Collection, Mapping
 from dataclasses import replace
@@ -41,7 +40,6 @@ from . import certificates, storage
 from .report import ERROR, SKIPPED, WARNING, Check
 
 _FILES = 1024  # open files that a small server needs, including connections
-_FREE_SHARE, _FREE_BYTES = 0.05, 1 << 30
 _SEAL_TEST = b"\x00" * 32
 
 
@@ -81,17 +79,7 @@ def _system(found: Check) -> None:
     else:
         shown = "unlimited" if most == resource.RLIM_INFINITY else most
         found.add("Check Open File Limits", message=f"Open file limits are set to {shown}.")
-    disk_usage(found, "Check Disk Usage", Path("/"))
-
-
-def disk_usage(found: Check, name: str, place: Path) -> None:
-    usage = shutil.disk_usage(place)
-    if usage.free < _FREE_BYTES or usage.free < usage.total * _FREE_SHARE:
-        advice = "If the disk is full, the server refuses all writes. Free some space."
-        message = f"{place} has {usage.free >> 20} MB left, {usage.free / usage.total:.0%} of the disk."
-        found.add(name, WARNING, message, advice)
-    else:
-        found.add(name, message=f"{place} usage ok.")
+    storage.disk_usage(found, "Check Disk Usage", Path("/"))
 
 
 def _configuration(found: Check, paths: Collection[str], thorough: bool) -> ServerConfig | None:

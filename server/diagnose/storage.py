@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import stat
 import tempfile
 import time
@@ -26,6 +27,7 @@ _PROBE = "diagnose/probe"
 _SLOW_SECONDS = 0.1
 _ROUNDS = 5
 _OTHER_USER = "Run this command as the same user as the server."
+_MIN_FREE_FRACTION, _MIN_FREE_BYTES = 0.05, 1 << 30
 
 
 def check(found: Check, config: ServerConfig) -> None:
@@ -73,8 +75,6 @@ def _check_raft_state(found: Check, state: Path) -> None:
 def _place(found: Check, path: Path, file: Path | None) -> bool:
     """Check the place of a store on disk. Returns whether the store can be opened. If it is missing, that would create
     it; if it is another user's, the server could not use the files that this leaves behind."""
-    from .checks import disk_usage
-
     folder = file.parent if file else path
     if not folder.is_dir():
         advice = "The server creates it, if it has permission."
@@ -145,3 +145,14 @@ def _rated(seconds: float, what: str) -> tuple[str, str, str]:
     if seconds > _SLOW_SECONDS:
         return WARNING, message, "Every write of the server waits for this: use a faster disk."
     return OK, message, ""
+
+
+def disk_usage(parent: Check, name: str, path: Path) -> None:
+    """Add a check to ``parent`` that warns if the disk that holds ``path`` is nearly full."""
+    usage = shutil.disk_usage(path)
+    if usage.free < _MIN_FREE_BYTES or usage.free < usage.total * _MIN_FREE_FRACTION:
+        advice = "If the disk is full, the server refuses all writes. Free some space."
+        message = f"{path} has {usage.free >> 20} MB left, {usage.free / usage.total:.0%} of the disk."
+        parent.add(name, WARNING, message, advice)
+    else:
+        parent.add(name, message=f"{path} usage ok.")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
@@ -16,7 +16,6 @@ from time import time
 
 import orjson
 
-from .busy_poll import BusyPoll
 from .http_request import HTTP_1_0, HttpRequest
 
 HSTS = "max-age=31536000; includeSubDomains"
@@ -40,6 +39,8 @@ _UNSAFE = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110 section 5.5
 _SMALL = 64 << 10  # bytes; larger answers are written directly, and wait for slow clients
 _PATIENCE = 10.0  # seconds that a stream waits for its client
 _BODILESS = frozenset({204, 304})
+Handle = Callable[[HttpRequest, str], Awaitable["Answer"]]
+"""Handles a request that another node has forwarded. The second argument is the request ID."""
 
 
 class Answer:
@@ -157,36 +158,6 @@ class Stream(Answer):
         except TimeoutError:
             transport.abort()
             raise ConnectionResetError("the client does not read its answer") from None
-
-
-class Outbox:
-    """Collects the small answers of one turn of the event loop, and sends them together at its end.
-
-    Sending an answer wakes up the client. This costs far more if the client's processor is asleep than if it is still
-    busy with the previous answer: a third of the total time under load.
-    """
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, busy_poll: BusyPoll) -> None:
-        self._loop = loop
-        self._awake = busy_poll
-        self._waiting: list[tuple[asyncio.Transport, bytes]] = []
-
-    def post(self, transport: asyncio.Transport, text: bytes) -> None:
-        if not self._waiting:
-            self._loop.call_soon(self.flush)
-        self._waiting.append((transport, text))
-
-    @property
-    def waits(self) -> bool:
-        return bool(self._waiting)
-
-    def flush(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        for transport, text in waiting:
-            if not transport.is_closing():
-                transport.write(text)
-        if len(waiting) == 1:
-            self._awake.answered()
 
 
 def whole(body: bytes) -> bytes:

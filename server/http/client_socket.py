@@ -7,7 +7,6 @@ import contextlib
 import socket
 from typing import Any, cast
 
-from .forwarded import address_of
 from .tls import sent_certificates
 
 
@@ -88,3 +87,11 @@ class ClientSocket(asyncio.Protocol):
             tls = None if self.transport is None else self.transport.get_extra_info("ssl_object")
             self._certificates = () if tls is None else sent_certificates(tls)
         return self._certificates
+
+
+def address_of(peer: object) -> str:
+    """The IP address in the peer name of a socket; ``""`` for a Unix socket."""
+    if not isinstance(peer, tuple):
+        return ""
+    address = str(peer[0])
+    return address.removeprefix("::ffff:") if "." in address else address  # IPv4 on a dual-stack socket

@@ -67,14 +67,6 @@ def client_certificates(request: HttpRequest, listener: ListenerConfig) -> tuple
         raise InvalidRequest(f"header {name} has no certificate in the configured encoding") from None
 
 
-def address_of(peer: object) -> str:
-    """The IP address in the peer name of a socket; ``""`` for a Unix socket."""
-    if not isinstance(peer, tuple):
-        return ""
-    address = str(peer[0])
-    return address.removeprefix("::ffff:") if "." in address else address  # IPv4 on a dual-stack socket
-
-
 def normal(address: str | bytes) -> str:
     """An IP address in its usual form. Proxies on dual-stack sockets name IPv4 clients by ``::ffff:192.0.2.1``. Raises
     ValueError."""

@@ -8,42 +8,15 @@ requests always go to the parser.
 from __future__ import annotations
 
 import re
-from dataclasses import field
 from sys import intern
 
-from multidict import CIMultiDictProxy
-
-from ...framework.records import dataclass
-from .connection import Connection
-from .http_request import HTTP_1_1, HttpRequest, Target
+from .http_request import HTTP_1_1, Head, Headers, HttpRequest, RequestConnection
 from .request_body import NO_BODY
-from .request_headers import RequestHeaders
 
 _LONGEST = 16 << 10  # bytes of a request, including its body
 _MOST = 2048  # number of cached heads, about 1 KB each
 _LINE = re.compile(rb"(GET|POST|PUT|DELETE) (/v1/[\w/.=?&%-]*) HTTP/1\.1\r\n", re.ASCII)
 """Request lines that need no parser."""
-
-
-@dataclass(slots=True, weakref_slot=True, eq=False)
-class Headers:
-    """The headers of requests whose body has ``length`` bytes. ``parsed`` is what the edge has parsed from them.
-    ``heads`` has the request lines that came with these headers, as bytes."""
-
-    fields: CIMultiDictProxy[str]
-    length: int
-    parsed: RequestHeaders | None = None
-    heads: dict[bytes, Head] = field(default_factory=dict)
-
-
-@dataclass(slots=True, eq=False)
-class Head:
-    """A request line and its headers. ``target`` is what the edge has parsed from the line."""
-
-    method: str
-    path: str
-    headers: Headers
-    target: Target | None = None
 
 
 class HeadCache:
@@ -53,7 +26,7 @@ class HeadCache:
         self._headers: dict[bytes, Headers] = {}
         self._count = 0
 
-    def request(self, data: bytes, protocol: Connection) -> HttpRequest | None:
+    def request(self, data: bytes, protocol: RequestConnection) -> HttpRequest | None:
         """Parse ``data`` if it is exactly one request with known headers."""
         start = data.find(b"\r\n") + 2
         end = data.find(b"\r\n\r\n") + 4

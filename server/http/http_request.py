@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import field
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from multidict import CIMultiDictProxy
 
 from ...framework.records import dataclass
+from ..config import ListenerConfig
+from .outbox import Outbox
 from .request_body import RequestBody
+from .request_headers import RequestHeaders
 
 if TYPE_CHECKING:
-    from multidict import CIMultiDictProxy
-
     from .body_budget import Share
-    from .connection import Connection
-    from .head_cache import Head
 
 
 HTTP_1_0, HTTP_1_1 = (1, 0), (1, 1)
@@ -25,6 +28,60 @@ class Target(NamedTuple):
     op: str
     path: str
     query: Mapping[str, Any]
+
+
+@dataclass(slots=True, weakref_slot=True, eq=False)
+class Headers:
+    """The headers of requests whose body has ``length`` bytes. ``parsed`` is what the edge has parsed from them.
+    ``heads`` has the request lines that came with these headers, as bytes."""
+
+    fields: CIMultiDictProxy[str]
+    length: int
+    parsed: RequestHeaders | None = None
+    heads: dict[bytes, Head] = field(default_factory=dict)
+
+
+@dataclass(slots=True, eq=False)
+class Head:
+    """A request line and its headers. ``target`` is what the edge has parsed from the line."""
+
+    method: str
+    path: str
+    headers: Headers
+    target: Target | None = None
+
+
+class RequestConnection(Protocol):
+    """What the handler of a request can use of its connection. ``Connection`` and its base classes document it."""
+
+    # The client
+    client: str
+    peername: Any
+
+    @property
+    def certificates(self) -> tuple[bytes, ...]: ...
+    @property
+    def listener(self) -> ListenerConfig: ...
+    def set_client(self, client: str, port: int, certificates: tuple[bytes, ...]) -> None: ...
+
+    # Sending and receiving
+    loop: asyncio.AbstractEventLoop
+    transport: asyncio.Transport | None
+    outbox: Outbox
+    writing_paused: bool
+    half_closed: bool
+    on_disconnect: Callable[[], object] | None
+
+    async def drained(self) -> None: ...
+    def switch(self, receiver: Callable[[bytes], object]) -> None: ...
+
+    # The current request and its time limit
+    request_id: str
+    forwarded: int
+    overdue: float
+    has_no_limit: bool
+
+    def still_arriving(self) -> None: ...
 
 
 @dataclass(slots=True, eq=False)
@@ -40,7 +97,7 @@ class HttpRequest:
     version: tuple[int, int]
     keep_alive: bool
     content: RequestBody
-    protocol: Connection
+    protocol: RequestConnection
     whole: bytes | None = None
     known: Head | None = None
     begun: bool = False

@@ -24,10 +24,8 @@ from ...framework import tasks
 from ..config import ListenerConfig, join_address
 from ..config.directives import reloaded_settings
 from ..requests.request import UnderWay
-from .connection import Handler
-from .connections import Server
-from .first_bytes import client_hello, first_byte, tell_plain_client
-from .forwarded import address_of
+from .client_socket import address_of
+from .connection import Handler, Server
 from .listening_sockets import BACKLOG, tcp_socket, unix_socket
 from .proxy_protocol import client_of_proxy
 from .tls import Files, ServerContext, check_dates, files_of, server_context
@@ -37,6 +35,12 @@ _log = logging.getLogger("caveau.server.listeners")
 _RESERVED_FILES = 64  # of the process's limit, for stores, logs and audit files
 _TLS_HANDSHAKE = 0x16  # the first byte of a TLS record with a handshake
 _ACME = b"\x0aacme-tls/1"  # in the encoding of ALPN
+_LONGEST_RECORD = 5 + (16 << 10)  # bytes, including the header
+_LOOKS = 100
+_NOT_TLS = (
+    b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
+    b"Client sent an HTTP request to an HTTPS server.\n"
+)
 
 
 class Listener:
@@ -265,3 +269,37 @@ def _peer(connection: socket.socket) -> str:
 def _file_limit() -> int:
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return max(soft - _RESERVED_FILES, 16) if soft != resource.RLIM_INFINITY else 1 << 20
+
+
+async def first_byte(connection: socket.socket) -> int:
+    """The first byte from the client. Raises EOFError."""
+    loop, ready = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(connection, ready.set)
+    try:
+        while True:
+            await ready.wait()
+            ready.clear()
+            with contextlib.suppress(BlockingIOError):
+                if not (data := connection.recv(1, socket.MSG_PEEK)):
+                    raise EOFError("closed by the client")
+                return data[0]
+    finally:
+        loop.remove_reader(connection)
+
+
+async def client_hello(connection: socket.socket) -> bytes:
+    """The first TLS record from the client, or as much of it as arrives in a short time."""
+    record = b""
+    for _ in range(_LOOKS):
+        record = connection.recv(_LONGEST_RECORD, socket.MSG_PEEK)
+        if len(record) >= 5 + int.from_bytes(record[3:5]):
+            break
+        await asyncio.sleep(0.01)
+    return record
+
+
+async def tell_plain_client(connection: socket.socket) -> None:
+    """Explain to a client that uses plain HTTP that this is a TLS port."""
+    connection.recv(64 << 10)  # closing with unread data would reset the connection, and the answer would be lost
+    await asyncio.get_running_loop().sock_sendall(connection, _NOT_TLS)
+    connection.shutdown(socket.SHUT_WR)

@@ -7,16 +7,13 @@ request does not affect earlier ones.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from ...framework.errors import CaveauError
 from .aiohttp_parser import BadHead, Head, HeadParser
 from .framing import Framing
-from .http_request import HTTP_1_1, HttpRequest
+from .http_request import HTTP_1_1, HttpRequest, RequestConnection
 from .request_body import NO_BODY, RequestBody
-
-if TYPE_CHECKING:
-    from .connection import Connection
 
 MAX_LINE = 32 << 10
 """Maximum length of the request line and of each header, in bytes. The longest ones have tokens and JWTs."""
@@ -59,7 +56,7 @@ class RequestParser:
         self._size = self._lines = 0  # bytes and lines of the head so far
         self._end = b""  # the last bytes of these
 
-    def feed(self, data: bytes, connection: Connection) -> tuple[HttpRequest | None, bytes]:
+    def feed(self, data: bytes, connection: RequestConnection) -> tuple[HttpRequest | None, bytes]:
         """Returns the request if its head is now complete, and the data after its end. Raises BadHttp."""
         request = None
         if self.body is None:
@@ -75,7 +72,7 @@ class RequestParser:
             self.between, self.body = True, None
         return request, data[size:]
 
-    def _read_head(self, data: bytes, connection: Connection) -> tuple[HttpRequest | None, bytes]:
+    def _read_head(self, data: bytes, connection: RequestConnection) -> tuple[HttpRequest | None, bytes]:
         """The request if its head ends in ``data``, and the data after the head."""
         if self._head_parser is None:
             data = (self._start + data).lstrip(b"\r\n")  # RFC 9112, section 2.2
@@ -112,7 +109,7 @@ class RequestParser:
             return BadHttp(431, f"there are more than {MAX_HEADERS} headers")
         return BadHttp(400)
 
-    def _request(self, head: Head, connection: Connection) -> HttpRequest:
+    def _request(self, head: Head, connection: RequestConnection) -> HttpRequest:
         target, version, headers, closes = head
         keep_alive = not (closes or self._verb == "CONNECT")  # no further HTTP request may follow
         if version[0] != 1:

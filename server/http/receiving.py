@@ -9,13 +9,12 @@ from typing import TYPE_CHECKING, cast
 
 from ..config import ListenerConfig
 from .client_socket import ClientSocket
-from .http_request import HttpRequest
+from .http_request import HttpRequest, RequestConnection
 from .parsing import BadHttp, RequestParser
 from .request_body import NO_BODY, RequestBody
 
 if TYPE_CHECKING:
     from .busy_poll import BusyPoll
-    from .connection import Connection
     from .head_cache import HeadCache
 
 _LINGER = 10.0
@@ -67,7 +66,7 @@ class RequestReceiver(ClientSocket):
 
     def data_received(self, data: bytes) -> None:
         self._busy_poll.came(self)
-        if self.idle and (known := self._head_cache.request(data, cast("Connection", self))) is not None:
+        if self.idle and (known := self._head_cache.request(data, cast("RequestConnection", self))) is not None:
             self._arriving_since = 0.0
             self.offer(known)
         elif self._switched_to is not None:
@@ -85,7 +84,7 @@ class RequestReceiver(ClientSocket):
         if first and (self.next_request is not None or self.answering):
             self._keep(data)
             return
-        request, behind = parser.feed(data, cast("Connection", self))
+        request, behind = parser.feed(data, cast("RequestConnection", self))
         if parser.between:
             self._arriving_since = 0.0
         elif not self._arriving_since:

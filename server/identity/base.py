@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Annotated, Any
+from collections.abc import Collection, Iterable, Mapping
+from typing import Annotated, Any, Protocol
 
 from ...framework import Field, Params
 from ...framework.clock import rfc3339
@@ -16,10 +16,6 @@ from ..policy.policies import normalise
 from ..requests.request import CoreRequest
 from .directory import Directory, T
 from .records import Alias
-
-if TYPE_CHECKING:
-    from .entities import EntityParams
-    from .groups import GroupParams
 
 _MAX_PAIRS, _MAX_KEY, _MAX_VALUE = 64, 128, 512
 _KEY = re.compile(r"[\x20-\x7e]*")
@@ -102,7 +98,19 @@ def given_policies(names: Iterable[str]) -> dict[str, tuple[str, ...]]:
     return {"policies": policies, "written_policies": written if written != policies else ()}
 
 
-async def to_change(req: CoreRequest, directory: Directory[T], p: EntityParams | GroupParams, unknown: str) -> T | None:
+class EntityOrGroupParams(Protocol):
+    """The request parameters that entities and groups have in common."""
+
+    id: str
+    name: str
+    metadata: dict[str, str]
+    policies: tuple[str, ...]
+
+    @property
+    def given(self) -> Collection[str]: ...
+
+
+async def to_change(req: CoreRequest, directory: Directory[T], p: EntityOrGroupParams, unknown: str) -> T | None:
     """The entity or group that a request changes, by its id or name. None for a new one. Raises InvalidRequest, with
     the text ``unknown`` if there is none with this id."""
     by_name = await directory.by_name(req.root, p.name) if p.name else None
@@ -119,7 +127,7 @@ async def to_change(req: CoreRequest, directory: Directory[T], p: EntityParams |
     return by_id or by_name
 
 
-def given_fields(p: EntityParams | GroupParams, kind: str) -> dict[str, Any]:
+def given_fields(p: EntityOrGroupParams, kind: str) -> dict[str, Any]:
     """The fields that a request sets in an entity or a group. Raises InvalidRequest."""
     given: dict[str, Any] = {"name": p.name} if p.name else {}
     if "metadata" in p.given:

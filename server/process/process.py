@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...framework import tasks
-from ...framework.errors import CaveauError, StoreError
+from ...framework.errors import CaveauError
 from ...framework.metrics import INTERVAL
 from ...framework.storage import ExclusiveStore, Physical
 from ..cluster.role import Role
@@ -114,7 +114,7 @@ class _Process:
         self.tracing: Tracing | None = None
         self.usage_period = usage.period(config.telemetry.usage_gauge_period)  # seconds
         self.tasks = tasks.Group()
-        self.deposed: StoreError | None = None
+        self.deposed: Exception | None = None
         self.answering = False
         self.control: DevControl | None = None
         self.parent: asyncio.ReadTransport | None = None  # standard input

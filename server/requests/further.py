@@ -11,8 +11,7 @@ from typing import Any, Final
 
 from ...framework import Request, Response
 from ...framework.errors import PermissionDenied
-from ...framework.messages import NOTHING
-from ...framework.secret_keeper import Handler
+from ...framework.messages import NOTHING, Handler
 from ..mounts.canonical import path_problem, resolve_by_route
 from ..policy import Decision
 from .request import CoreRequest, Incoming, Within

@@ -9,8 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from ...framework import Request, Response, View
+from ...framework.messages import Caller, Handler
 from ...framework.records import dataclass
-from ...framework.secret_keeper import Caller, Handler
 from ...storage.transaction import on_commit
 from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from ...clouds.aws.hosts import PARTITIONS, partition_of
 from ...clouds.aws.identity import OwnCredentials, has_role
 from ...clouds.aws.signature import EMPTY, Credentials, query_string, signed
+from ...clouds.aws_hosts import PARTITIONS, partition_of
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.http_client import HttpClient, TransportError, read_body

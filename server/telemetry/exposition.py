@@ -10,14 +10,14 @@ import re
 import socket
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from ...framework import jsontext
-from ...framework.metrics import INTERVAL, Metrics, Summary, Value, quantile
+from ...framework.metrics import INTERVAL, Key, Metrics, Summary, Value, quantile
 from ...framework.records import dataclass
 from ..config import TelemetryConfig
 from . import runtime
-from .naming import Naming, prometheus_name
 
 _OPEN_METRICS = "application/openmetrics-text"  # requested by Prometheus servers
 QUANTILES = (0.5, 0.9, 0.99)
@@ -28,6 +28,7 @@ _STEPS = {"token.create": ("token.create", "token.createAccessor", "token.store"
 """Timings that have several names, because Vault measures several steps where Caveau has one. Alerts compare them."""
 _Sample = tuple[str, dict[str, str], float]
 """Suffix of the name, additional labels, value."""
+_UNUSABLE = re.compile(r"[^a-zA-Z0-9_:]")  # in a name: see "Metric names and labels" in Prometheus' documentation
 
 
 class Exposed(NamedTuple):
@@ -180,3 +181,34 @@ def as_prometheus(collected: Collected) -> bytes:
         collector(registry=process)
     # Vault's counters do not end in "_total", which the library adds in their descriptions.
     return generate_latest(process) + _TOTAL.sub(rb"\1 ", generate_latest(collected))
+
+
+class Naming:
+    """The naming rules of one configuration."""
+
+    def __init__(self, config: TelemetryConfig, hostname: str) -> None:
+        self._prefix = f"{config.metrics_prefix}." if config.metrics_prefix else ""
+        self._gauge_prefix = self._prefix if config.disable_hostname else f"{self._prefix}{hostname}."
+        self._host = {"host": hostname} if config.enable_hostname_label else {}
+        self._default = config.filter_default
+        self._filters = sorted(config.prefix_filter, key=lambda rule: -len(rule))
+
+    def shown(self, key: Key, *, gauge: bool = False) -> tuple[str, dict[str, str]] | None:
+        """Name and labels, or None if the filter excludes the metric."""
+        plain = self._prefix + key.name
+        if not self._passes(plain):
+            return None
+        return (self._gauge_prefix + key.name if gauge else plain), dict(key.labels) | self._host
+
+    def _passes(self, name: str) -> bool:
+        """The longest matching prefix decides."""
+        for rule in self._filters:
+            if name.startswith(rule[1:]):
+                return rule[0] == "+"
+        return self._default
+
+
+@lru_cache(4096)
+def prometheus_name(dotted: str) -> str:
+    name = _UNUSABLE.sub("_", dotted)
+    return f"_{name}" if name[:1].isdigit() else name

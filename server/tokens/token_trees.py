@@ -10,12 +10,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import field
 from time import perf_counter
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...framework.errors import Sealed
+from ...framework.metrics import Timing
 from ...framework.records import dataclass
 from ...framework.slices import Slices
 from ...framework.storage import ReadView, View
@@ -24,9 +25,6 @@ from ...storage.transaction import on_commit
 from ..expiry.lease_index import escape, unescape
 from ..mounts.layout import ROOT, Namespace
 from .entry import TokenEntry
-
-if TYPE_CHECKING:
-    from .tokens import TokenStore
 
 _log = logging.getLogger("caveau.server.token_trees")
 ENDING = f"{ROOT.prefix}sys/token/ending/"
@@ -48,10 +46,23 @@ class _Tree:
     ended: asyncio.Event = field(default_factory=asyncio.Event)
 
 
+class StoredTokens(Protocol):
+    """The part of ``TokenStore`` that revocation uses."""
+
+    disabled: DisabledMounts
+    revocations: Timing
+    on_revoke: list[Callable[[View, Sequence[TokenEntry]], Awaitable[None]]]
+
+    async def by_key(self, view: ReadView, key: str) -> TokenEntry | None: ...
+    def children(self, key: str) -> str: ...
+    def put(self, view: View, entry: TokenEntry) -> None: ...
+    def remove(self, view: View, entry: TokenEntry) -> None: ...
+
+
 class TokenTrees:
     """Descendants of revoked tokens in all namespaces. ``frontier`` contains keys of tokens, the newest last."""
 
-    def __init__(self, tokens: TokenStore) -> None:
+    def __init__(self, tokens: StoredTokens) -> None:
         self._tokens = tokens
         self.frontier: dict[str, _Tree] = {}
         self._trees: dict[str, _Tree] = {}

@@ -22,8 +22,7 @@ from ..cluster.request_forwarder import arrived, behind
 from ..config import ListenerConfig, ServerConfig
 from ..config.directives import as_json, reloaded_settings
 from ..core import Core
-from ..http.connection import Handler
-from ..http.connections import Server
+from ..http.connection import Handler, Server
 from ..http.listeners import Listener
 from ..logs import log_levels
 from ..namespaces.namespaces import Namespaces

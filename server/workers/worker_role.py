@@ -6,7 +6,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, cast
 
 from ...framework import Response
 from ...framework.errors import NeedsLeader, StoreError, Unavailable
@@ -27,6 +27,7 @@ from .upstream import Upstream
 
 if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
+
 
 _IN_A_ROW = 5  # after this many forwarded requests in a row, the server takes over the connection
 
@@ -108,7 +109,7 @@ class WorkerRole(Role):
         )
 
     async def _pass_on(self, request: HttpRequest, incoming: Incoming) -> Response:
-        connection = request.protocol
+        connection = cast("Connection", request.protocol)
         listener, forwarder = self._forwarders[id(connection.listener)]
         connection.forwarded += 1
         if connection.forwarded >= _IN_A_ROW:

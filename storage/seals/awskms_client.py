@@ -14,9 +14,9 @@ import orjson
 from ...clouds.aws import files
 from ...clouds.aws.api import own_credentials
 from ...clouds.aws.config import url
-from ...clouds.aws.hosts import regional_host
 from ...clouds.aws.identity import OwnCredentials
 from ...clouds.aws.signature import Credentials, signed
+from ...clouds.aws_hosts import regional_host
 from ...clouds.own_credentials import Permission, check_recipients
 from ...framework.clock import SystemClock
 from ...framework.errors import InvalidRequest, StoreError

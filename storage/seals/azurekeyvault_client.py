@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 from ...clouds.azure.api import AzureClient
 from ...clouds.azure.config import AzureAccess
-from ...clouds.azure.hosts import cloud
 from ...clouds.azure.identity import METADATA
+from ...clouds.azure_hosts import cloud
 from ...clouds.own_credentials import Permission, check_recipients
 from ...framework.base64text import for_url
 from ...framework.clock import SystemClock

@@ -12,7 +12,7 @@ from caveau.agent.config import FileTemplateConfig
 from caveau.agent.load import load
 from caveau.agent.methods import AppRole
 from caveau.cli.flags import parse
-from caveau.cli.main import declared
+from caveau.cli.help import declared
 from caveau.server.config import ConfigError
 
 SINK = {"type": "file", "config": {"path": "token"}}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
-from caveau.clouds.azure import hosts as azure_hosts
+from caveau.clouds import azure_hosts
 from caveau.framework import Intent, Request
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.storage.prefix import PrefixView

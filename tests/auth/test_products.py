@@ -13,7 +13,7 @@ from caveau.auth.jwt.config import Config
 from caveau.auth.jwt.keysets import KeySet
 from caveau.auth.jwt.products import gsuite
 from caveau.auth.jwt.provider import Provider
-from caveau.clouds.azure import hosts as azure_hosts
+from caveau.clouds import azure_hosts
 from caveau.framework import pod
 from caveau.framework.clock import SystemClock
 from caveau.framework.errors import InvalidRequest

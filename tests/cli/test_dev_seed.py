@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.cli.dev_seed import read
-from caveau.cli.invocation import CommandError
+from caveau.cli.errors import CommandError
 
 
 def test_yaml_keeps_what_is_written(tmp_path):

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from caveau.cli import global_flags, help
 from caveau.cli.command import Command, Group, Lazy, find
-from caveau.cli.main import declared
+from caveau.cli.help import declared
 from caveau.cli.tree import ROOT
 
 SURFACE = json.loads((Path(__file__).parent / "surface.json").read_text())

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from caveau.cli.command import Group, find
 from caveau.cli.global_flags import HTTP
-from caveau.cli.main import declared
+from caveau.cli.help import declared
 from caveau.cli.tree import ROOT
 
 ENTERPRISE = {"hcp", "transform"}

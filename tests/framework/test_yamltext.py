@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.agent.template.functions import TemplateError, parse_yaml
 from caveau.cli import dev_seed
-from caveau.cli.invocation import CommandError
+from caveau.cli.errors import CommandError
 from caveau.framework.yamltext import loads
 from caveau.server.apply.documents import parse
 from caveau.server.apply.entry import FolderError

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ....framework import Auth, Response
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ....framework.records import dataclass
+from ....framework.storage import ReadView
 from ....storage.store import Transaction
 from ...logins.logins import issue
 from ...mounts.layout import Namespace
@@ -25,12 +26,9 @@ from ...requests.wrapping import has_content, wrap
 from ..records import Profile, new_id
 from . import recovery_codes
 from .factors import Credentials, Factors, Given, Proof
-from .records import Enforcement, Secret
+from .records import Enforcement, Method, Secret
 from .remote import Refused
 from .status import enrollable_at_login
-
-if TYPE_CHECKING:
-    from .enforced import Enforced
 
 HEADER = "X-Vault-MFA"
 VALID_SECONDS = 300
@@ -65,10 +63,19 @@ class Pending:
         return self.entity_id, self.auth.alias_name, self.mount.entry.accessor
 
 
+class Enforcements(Protocol):
+    """Looks up the MFA methods and login enforcements that apply in a namespace. See ``Enforced``."""
+
+    async def method(self, view: ReadView, namespace: Namespace, id_: str) -> tuple[Namespace, Method] | None: ...
+    async def needed(
+        self, view: ReadView, namespace: Namespace, mount: Mount, profile: Profile | None
+    ) -> list[Enforcement]: ...
+
+
 class LoginMfa:
     """Logins that need a second factor, in all namespaces. ``enforced`` determines which do."""
 
-    def __init__(self, enforced: Enforced, clock: Clock) -> None:
+    def __init__(self, enforced: Enforcements, clock: Clock) -> None:
         self._enforced = enforced
         self._clock = clock
         self._pending: dict[str, Pending] = {}

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 import pytest
-from caveau.cli.invocation import CommandError
+from caveau.cli.errors import CommandError
 from caveau.cli.setup import plan
 from caveau.cli.setup.site import Site
 from caveau.framework.totp import Totp

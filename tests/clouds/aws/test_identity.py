@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 from caveau.clouds.aws.files import profile
-from caveau.clouds.aws.hosts import sts_host
 from caveau.clouds.aws.identity import OwnCredentials
 from caveau.clouds.aws.signature import Credentials
+from caveau.clouds.aws_hosts import sts_host
 from caveau.framework.clock import FakeClock
 from caveau.tests.clouds.conftest import Asked
 

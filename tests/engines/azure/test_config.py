@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.clouds.azure import hosts as azure_hosts
+from caveau.clouds import azure_hosts
 from caveau.framework.clock import parse_rfc3339
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.microsoft import CLIENT, TENANT

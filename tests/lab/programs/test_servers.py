@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from caveau.cli.main import main
 from caveau.lab.experiments.language import read
-from caveau.lab.experiments.perform import perform
 from caveau.lab.experiments.run import Run
 from caveau.lab.links import Shim
+from caveau.lab.perform import perform
 from caveau.lab.programs.program import SERVICES, Refused
 from caveau.lab.programs.servers import Servers
 from caveau.lab.shape import Link

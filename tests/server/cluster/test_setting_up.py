@@ -184,7 +184,7 @@ async def test_certificate_authority_replaced_while_it_is_read():
         return found.dump()
 
     engine = SimpleNamespace(status=SimpleNamespace(last=1))
-    rotation = Rotation(SimpleNamespace(read=read, engine=engine), 0)
+    rotation = Rotation(SimpleNamespace(read=read, engine=engine), None, 0)
     await rotation.open()
     assert await rotation.take_up()
     assert rotation.authority.dump() == new.dump()

@@ -11,7 +11,8 @@ from urllib.parse import quote
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.server.config import ListenerConfig
-from caveau.server.http.forwarded import address_of, client_address, client_certificates
+from caveau.server.http.client_socket import address_of
+from caveau.server.http.forwarded import client_address, client_certificates
 from multidict import CIMultiDict
 
 

@@ -9,7 +9,7 @@ import re
 
 import pytest
 from caveau.server.http.answer import Answer
-from caveau.server.http.connections import Server
+from caveau.server.http.connection import Server
 from caveau.server.http.http_request import HttpRequest
 from caveau.server.http.parsing import BadHttp, RequestParser
 from caveau.tests.server.sockets import both_loops, exchange, plain, serving

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.framework.metrics import Metrics, value
 from caveau.server.config.model import TelemetryConfig
-from caveau.server.telemetry.exposition import as_json, as_prometheus, collect
-from caveau.server.telemetry.naming import Naming
+from caveau.server.telemetry.exposition import Naming, as_json, as_prometheus, collect
 from prometheus_client.parser import text_string_to_metric_families
 
 QUIET = TelemetryConfig(disable_hostname=True)

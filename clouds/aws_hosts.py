@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ..framework.errors import InvalidRequest
+from ..framework.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from botocore.session import Session
-from caveau.clouds.aws.hosts import PARTITIONS, is_host_of, partition, partition_of, regional_host
+from caveau.clouds.aws_hosts import PARTITIONS, is_host_of, partition, partition_of, regional_host
 from caveau.framework.errors import InvalidRequest
 
 

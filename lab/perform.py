@@ -8,12 +8,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from math import inf
 from typing import Any, Protocol
 
-from ..clients import Readers, Writers
-from ..shape import Link
-from .collecting import collect
-from .conditions import Conditions, Holding
-from .experiment import Clients, Experiment
-from .run import Fault, Period, Run
+from .clients import Readers, Writers
+from .experiments.collecting import collect
+from .experiments.conditions import Conditions, Holding
+from .experiments.experiment import Clients, Experiment
+from .experiments.run import Fault, Period, Run
+from .shape import Link
 
 _SETTLES = 1.0  # seconds that a cluster has to get used to its links and disks
 _READERS = 1_000_000  # the number of the first one

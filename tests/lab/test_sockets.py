@@ -8,7 +8,7 @@ import sys
 import time
 
 import pytest
-from caveau.lab.arrival import Receiver
+from caveau.lab.sockets import Receiver
 
 
 class Noting(Receiver):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ..framework.errors import InvalidRequest
+from ..framework.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,15 +10,16 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-from ...cli import durations, terminal
-from ...cli.invocation import CommandError, Invocation
-from ...framework.files import decoded
-from .experiment import Experiment
-from .language import Mistakes, read
-from .outcomes import Outcome, summary
-from .report import compared, load, report, side_by_side
-from .run import Run
-from .story import story
+from ..cli import durations, terminal
+from ..cli.errors import CommandError
+from ..cli.invocation import Invocation
+from ..framework.files import decoded
+from .experiments.experiment import Experiment
+from .experiments.language import Mistakes, read
+from .experiments.outcomes import Outcome, summary
+from .experiments.report import compared, load, report, side_by_side
+from .experiments.run import Run
+from .experiments.story import story
 
 Await = Callable[[Coroutine[Any, Any, None]], None]
 """Runs a coroutine that signals can cancel."""
@@ -75,12 +76,12 @@ def experiment(run: Invocation, place: Callable[[Invocation], tuple[Path, bool]]
     only = last if count == 1 else None
     made_by = report(what, made, found, only)
     if page and only:
-        from ..timeline.page import write
+        from .timeline.page import write
 
         write(Path(page), only, made_by["settings"])
     if table:
-        from ..table import outcomes, performed
-        from ..table import write as write_table
+        from .table import outcomes, performed
+        from .table import write as write_table
 
         write_table(Path(table), performed(only) if only else outcomes(found))
     if run.table:
@@ -96,7 +97,7 @@ def _programs(run: Invocation) -> list[str]:
     """Those of ``-program``. Raises CommandError."""
     if not run.flags.text("program"):
         return []
-    from ..programs.register import PROGRAMS
+    from .programs.register import PROGRAMS
 
     programs = list(dict.fromkeys(name.strip() for name in run.flags.text("program").split(",")))
     if not PROGRAMS.keys() >= set(programs):
@@ -110,7 +111,7 @@ def _programs(run: Invocation) -> list[str]:
 
 def _side_by_side(run: Invocation, what: Experiment, made: dict[str, str], of_each: dict[str, list[Outcome]]) -> int:
     """Show the runs of several programs, and compare the first program with each of the others."""
-    from ..table import outcomes, write
+    from .table import outcomes, write
 
     reports = {name: report(what, made | {"program": name}, found, None) for name, found in of_each.items()}
     if table := run.flags.text("csv"):
@@ -125,8 +126,7 @@ def _side_by_side(run: Invocation, what: Experiment, made: dict[str, str], of_ea
 def _simulate(what: Experiment, seed: int, count: int) -> tuple[list[Outcome], Run | None]:
     import logging
 
-    from ..simulation.seeds import outcomes
-    from ..simulation.world import simulated
+    from .simulation.world import outcomes, simulated
 
     if count > 1:
         found = []
@@ -151,7 +151,7 @@ def _measure(
 
     The clusters take turns, because the speed of a machine changes by more than good programs differ.
     """
-    from ..laboratory import cluster, servers
+    from .laboratory import cluster, servers
     from .perform import System, perform
 
     disk, netem = place

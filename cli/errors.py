@@ -1,0 +1,19 @@
+"""The exceptions that stop a command."""
+
+from __future__ import annotations
+
+
+class CommandError(Exception):
+    """The command failed. The caller prints the message, and exits with ``code``."""
+
+    def __init__(self, message: str, code: int = 2) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class SetupError(Exception):
+    """The client cannot be created from the settings."""
+
+
+class Shown(Exception):
+    """The request was not sent. The message is the text to print instead."""

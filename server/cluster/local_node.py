@@ -1,0 +1,62 @@
+"""The interface through which admission, autopilot, joining, peer unseal and CA rotation use the local node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Protocol
+
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from ...framework.clock import Clock
+from ...framework.records import dataclass
+from ...framework.stored_record import StoredRecord
+from ...storage.raft.driver import Driver
+from ...storage.raft.interface import Server
+from .certificates import Credentials
+from .port import Port
+from .store import ClusterStore
+
+
+@dataclass(frozen=True, slots=True)
+class MemberRecord(StoredRecord):
+    """What the cluster stores about each member, besides its address. ``non_voter``: whether autopilot must not promote
+    it. ``admission``: a random id, which tells the node from an earlier one with the same node id; empty for the first
+    node."""
+
+    non_voter: bool = False
+    admission: str = ""
+
+
+class LocalNode(Protocol):
+    """Implemented by ``Cluster``, which documents each member."""
+
+    node: str
+    address: str
+    clock: Clock
+    engine: Driver
+    store: ClusterStore
+    port: Port
+    moved: asyncio.Event
+
+    # Membership and leadership
+    def check_leading(self) -> None: ...
+    def member(self, transport: asyncio.BaseTransport) -> Server | None: ...
+    async def record(self, node: str) -> MemberRecord: ...
+    async def hear(self, server: Server, name: str, seconds: float) -> Any: ...
+    async def remove(self, node: str) -> None: ...
+    async def step_down(self) -> None: ...
+
+    # The cluster's own storage entries
+    @property
+    def root_key(self) -> bytes: ...
+    async def read(self, key: str) -> bytes | None: ...
+    async def write(self, entries: Mapping[str, bytes | None]) -> None: ...
+
+    # TLS between nodes
+    async def issue(
+        self, node: str, key: ec.EllipticCurvePublicKey, life: float = ..., admission: str = ...
+    ) -> tuple[bytes, bytes]: ...
+    async def use(self, credentials: Credentials) -> None: ...
+    async def renew(self) -> None: ...
+    async def open(self) -> None: ...
