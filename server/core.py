@@ -59,6 +59,7 @@ from .sys.ui_headers import UI_HEADERS_KEY, load_sent_headers
 
 if TYPE_CHECKING:
     from .apply.status import FolderStatus
+    from .audit.record import Record
     from .clients.counter import ClientCounter
     from .cluster.cluster import Cluster
     from .config import ServerConfig
@@ -106,9 +107,10 @@ class Core:
         clock: Clock | None = None,
         raft: Cluster | None = None,
         role: Callable[[Core], Role] = Role,
-        audit: Callable[[ServerConfig, Clock, Metrics], Broker] = Broker,
+        audit: Callable[[ServerConfig, Clock, Metrics, Callable[[Record], None] | None], Broker] = Broker,
         listeners: Sequence[Listener] = (),
         tracing: Tracing | None = None,
+        on_role: Callable[[Namespaces | None], None] = lambda namespaces: None,
     ) -> None:
         """``leaving``: the seals that ``seal`` is to replace. ``raft``: the cluster of this node, if ``physical`` is
         the cluster's store. ``role`` and ``audit`` create parts that are different in a worker process."""
@@ -142,11 +144,12 @@ class Core:
         self.webhooks: Webhooks | None = None  # on the active node
         self.lockout = Lockout(config.user_lockout, self.clock)
         self.bodies = BodyBudgets(config)
-        self.audit: Broker = audit(config, self.clock, self.metrics)
         self.anomalies: Watcher | None = None
         if not config.anomaly_detection.disabled:
             self.anomalies = Watcher(config.anomaly_detection, self.clock, self.metrics, self._found)
-            self.audit.on_answered = self.anomalies.tally.note
+        self.audit: Broker = audit(
+            config, self.clock, self.metrics, self.anomalies.tally.note if self.anomalies is not None else None
+        )
         self.rekey = Rekey(self.seal, "barrier")
         self.rekey_recovery = Rekey(self.seal, "recovery")
         self.generate_root = GenerateRoot(self.seal)
@@ -154,7 +157,7 @@ class Core:
         self.watched_folders: list[FolderStatus] = []  # with files that describe the server
         self.listeners = listeners
         self.tracing = tracing
-        self.on_role: Callable[[Namespaces | None], None] = lambda namespaces: None
+        self.on_role = on_role
         """Called with the namespaces when this server becomes active or a standby; with None before it is sealed."""
         if raft is not None:
             raft.attach(self.seal, self.metrics, self._record_opening)
@@ -356,7 +359,7 @@ class Core:
             for setting in self.settings:
                 await setting.load(self, store)
             self.quotas.on_end = namespaces.leases.unwatch
-            await (self.audit.open if self.namespaces is None else self.audit.follow)(namespaces.root)
+            await (self.audit.open if self.namespaces is None else self.audit.follow)(store, active=active)
             await self._stop_background()
             if active:
                 await self.schedules.load(store)

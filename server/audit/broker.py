@@ -22,6 +22,7 @@ from .devices import Devices
 from .record import Record
 
 if TYPE_CHECKING:
+    from ...storage.store import Store
     from ..config import ServerConfig
     from ..namespaces.tenant import Tenant
     from ..requests.request import Incoming
@@ -59,14 +60,16 @@ class Broker(Devices):
     elsewhere: tuple[type[Exception], ...] = ()
     """After these exceptions, another process answers the request, and records it on the same devices."""
 
-    def __init__(self, config: ServerConfig, clock: Clock, metrics: Metrics) -> None:
+    def __init__(
+        self, config: ServerConfig, clock: Clock, metrics: Metrics, on_answered: Callable[[Record], None] | None
+    ) -> None:
         super().__init__(config, clock, metrics)
         self._requests = metrics.timing("audit.log_request")
         self._responses = metrics.timing("audit.log_response")
         self._failures = [metrics.counter(name) for name in FAILURES]  # 0 at first, so that the first one is noticed
         self._turn: Turn | None = None
         self._loop: asyncio.AbstractEventLoop
-        self.on_answered: Callable[[Record], None] | None = None
+        self.on_answered = on_answered
         """Called for each recorded request, after its response entry was passed to the devices. Must not fail."""
         self.closed = True  # nothing is recorded any more, so requests that require it fail
 
@@ -219,12 +222,12 @@ class Broker(Devices):
         if record.ended:
             record.answered = answered
 
-    async def open(self, tenant: Tenant) -> None:
+    async def open(self, store: Store, *, active: bool) -> None:
         """Activate the stored devices and those in the configuration, even if they do not work now. Raises AuditFailed
         if none can be created."""
         self._loop = asyncio.get_running_loop()
         self.closed = False
-        await self.follow(tenant)
+        await self.follow(store, active=active)
         if self.devices and all(isinstance(each.channel.device, Unusable) for each in self.devices.values()):
             raise AuditFailed("; ".join(f"audit device {path}: {why}" for path, why in self.failures().items()))
 

@@ -89,11 +89,11 @@ class Devices:
         """Path and error of every device that currently fails."""
         return {path: each.channel.failure for path, each in self.devices.items() if each.channel.failure}
 
-    async def _table(self, tenant: Tenant) -> list[Entry]:
+    async def _table(self, store: Store, *, active: bool) -> list[Entry]:
         """The current table of devices. A standby does not store the devices from its own configuration."""
-        if tenant.namespaces.active:
-            return await tenant.store.run(lambda txn: self._reconciled(txn, txn))
-        return await self._reconciled(tenant.store, None)
+        if active:
+            return await store.run(lambda txn: self._reconciled(txn, txn))
+        return await self._reconciled(store, None)
 
     async def _reconciled(self, view: ReadView, txn: View | None) -> list[Entry]:
         """Add devices to the stored table that are new in the configuration, and remove those no longer declared.
@@ -123,16 +123,16 @@ class Devices:
         self._config = config
         if tenant is None:
             return
-        await self.follow(tenant)
+        await self.follow(tenant.store, active=tenant.namespaces.active)
         for each in list(self.devices.values()):
             if why := await each.channel.perform(each.channel.device.open):
                 each.channel.fail(why)
 
-    async def follow(self, tenant: Tenant) -> None:
-        """Update the active devices to what is stored and declared."""
+    async def follow(self, store: Store, *, active: bool) -> None:
+        """Update the active devices to what is stored and declared. ``active``: whether this node can write."""
         before = list(self.devices.items())
-        self.headers = await self.stored_headers(tenant.store)
-        entries = await self._table(tenant)
+        self.headers = await self.stored_headers(store)
+        entries = await self._table(store, active=active)
         for entry in entries:
             known = self.devices.get(entry.path)
             if known is not None and known.entry.same_device(entry) and not isinstance(known.channel.device, Unusable):
@@ -146,7 +146,7 @@ class Devices:
                     continue
                 formatter = Formatter(Options({}), bytes.fromhex(entry.salt), prefixes=False)
                 opened = await self._opened(entry, formatter, Unusable(str(error)))
-            if not entry.declared and await tenant.store.get(entry.key) is None:  # disabled in the meantime
+            if not entry.declared and await store.get(entry.key) is None:  # disabled in the meantime
                 await opened.channel.close()
                 continue
             self._start(opened)

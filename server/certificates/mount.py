@@ -18,7 +18,7 @@ from ...framework.certificates import alternative_names
 from ...framework.errors import CaveauError, InvalidRequest, NotFound, Unavailable
 from ...framework.name_constraints import forbidden
 from ..mounts.layout import ROOT
-from ..mounts.mounts import Mount
+from ..mounts.mounts import Mount, Router
 from ..namespaces.tenant import Tenant
 from ..requests.request import Incoming, new_request_id
 from .pair import Pair, Request
@@ -49,7 +49,7 @@ async def possible(tenant: Tenant | None, path: str, names: Sequence[str]) -> Se
         return names
     try:
         issuer = x509.load_pem_x509_certificate(
-            (await _mount(tenant, path).ask(tenant.store, "read", "ca/pem")).body or b""
+            (await _mount(tenant.router, path).ask(tenant.store, "read", "ca/pem")).body or b""
         )
         limits = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
     except (CaveauError, ValueError, x509.ExtensionNotFound):
@@ -71,7 +71,7 @@ async def is_refused(tenant: Tenant | None, path: str, pair: Pair) -> bool:
     number = pair.certificate.serial_number
     serial = number.to_bytes((number.bit_length() + 7) // 8).hex(":")
     try:
-        ask = partial(_mount(tenant, path).ask, tenant.store)
+        ask = partial(_mount(tenant.router, path).ask, tenant.store)
         with contextlib.suppress(NotFound):  # the mount is another one than before
             if (await ask("read", f"cert/{serial}")).data["revocation_time"]:
                 return True
@@ -90,10 +90,10 @@ def _signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     return True
 
 
-def _mount(tenant: Tenant, path: str) -> Mount:
+def _mount(router: Router, path: str) -> Mount:
     """Raises InvalidRequest if there is none."""
     where = f"{path.strip('/')}/"
-    if (mount := tenant.router.get(where)) is None:
+    if (mount := router.get(where)) is None:
         raise InvalidRequest(f"nothing is mounted at {where}")
     return mount
 
@@ -101,7 +101,7 @@ def _mount(tenant: Tenant, path: str) -> Mount:
 async def _sign(tenant: Tenant, path: str, request: Request, key: str) -> Pair:
     """Request a certificate as a client would, so that the audit log has it. The pair is stored at ``key`` in the same
     transaction."""
-    mount = _mount(tenant, path)
+    mount = _mount(tenant.router, path)
     if not (issuer := (await mount.ask(tenant.store, "read", "ca/pem")).body):
         raise InvalidRequest(f"{mount.point} has no issuer yet")
     left = x509.load_pem_x509_certificate(issuer).not_valid_after_utc.timestamp() - tenant.clock.time()

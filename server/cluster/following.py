@@ -50,7 +50,7 @@ class Following:
         self._loaders: Mapping[tuple[str, ...], _Load] = {
             (KEYRING, ROOT): lambda namespaces: namespaces.barrier.reload(),
             (place_of(NAMESPACES),): lambda namespaces: namespaces.follow(),
-            (place_of(HEADERS),): lambda namespaces: audit.follow(namespaces.root),
+            (place_of(HEADERS),): lambda namespaces: audit.follow(namespaces.store, active=namespaces.active),
             (ENDING, DISABLED): lambda namespaces: namespaces.tokens.trees.follow(namespaces.store),
         }
         self._stores: WeakSet[Store] = WeakSet()

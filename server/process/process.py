@@ -235,6 +235,7 @@ class _Process:
             role=role,
             listeners=self.listeners,
             tracing=self.tracing,
+            on_role=(lambda namespaces: None) if self.workers is None else self.workers.change_role,
         )
         if self.workers is not None:
             self.workers.join(core)

@@ -13,6 +13,7 @@ from .quotas import Quotas, RateLimit
 from .request import CoreRequest, Incoming
 
 if TYPE_CHECKING:
+    from ...storage.store import Store
     from ..namespaces.tenant import Tenant
 
 
@@ -30,7 +31,7 @@ async def admit(
     if mount is not None and quotas.rates.for_roles(namespace, point):
         if not has_body:
             return  # it names the role
-        role = await login_role(tenant, mount, path, incoming)
+        role = await login_role(tenant.store, mount, path, incoming)
     quota = quotas.rates.find(namespace, point, path, role, resolved.names)
     if quota is None:
         return
@@ -56,7 +57,7 @@ async def admit_lease(req: CoreRequest, *, login: bool = False) -> str:
     tenant, quotas = req.tenant, req.tenant.current.quotas
     namespace, point, role = tenant.namespace.path, req.mount.point, ""
     if login and quotas.leases.for_roles(namespace, point):
-        role = await login_role(tenant, req.mount, req.path, req.incoming)
+        role = await login_role(tenant.store, req.mount, req.path, req.incoming)
     quota = quotas.leases.find(namespace, point, req.path, role, req.path_names)
     if quota is None:
         return role
@@ -71,7 +72,7 @@ async def admit_lease(req: CoreRequest, *, login: bool = False) -> str:
     raise RateLimited(MultipleErrors(f'request path "{req.incoming.path}": lease count quota exceeded').args[0])
 
 
-async def login_role(tenant: Tenant, mount: Mount, path: str, incoming: Incoming) -> str:
+async def login_role(store: Store, mount: Mount, path: str, incoming: Incoming) -> str:
     """The role of a login; empty for other requests, or if there is none."""
     engine = mount.engine
     try:
@@ -79,7 +80,7 @@ async def login_role(tenant: Tenant, mount: Mount, path: str, incoming: Incoming
         if route.auth:
             return ""
         params, _ = engine.load(route, captures, incoming.data)
-        storage = PrefixView(tenant.store, mount.prefix)
+        storage = PrefixView(store, mount.prefix)
         request = Request(
             incoming.op,
             path,

@@ -61,7 +61,6 @@ class Workers(Events):
             self._ways.append(Server(*self._forwarded(listener), _PASSED_ON))
             self._ways[-1].start()
             listener.offer = partial(self._take, number)
-        core.on_role = self._change_role
         log_levels.on_change.append(self._log_as)
         if core.raft is not None:
             core.raft.engine.subscribe(self)
@@ -73,7 +72,8 @@ class Workers(Events):
         config = behind(listener.config)
         return partial(arrived, handle=Edge(self._core, config).handle), config
 
-    def _change_role(self, namespaces: Namespaces | None) -> None:
+    def change_role(self, namespaces: Namespaces | None) -> None:
+        """Start the workers when the server becomes active, retire them on a standby, and stop them on a seal."""
         if namespaces is None:
             self.end()
         elif namespaces.active:

@@ -20,6 +20,7 @@ from ...framework.clock import Clock
 from ...framework.errors import NeedsLeader, StoreError
 from ...framework.metrics import INTERVAL, Metrics
 from ...storage.seals.shamir import ShamirSeal
+from ...storage.store import Store
 from .. import core
 from ..anomalies.tally import Tally
 from ..anomalies.watcher import PAUSE
@@ -28,6 +29,7 @@ from ..audit.broker import FAILURES
 from ..audit.device import Device
 from ..audit.devices import Entry
 from ..audit.options import Options
+from ..audit.record import Record
 from ..cluster.following import Following
 from ..cluster.request_forwarder import RequestForwarder
 from ..config import ListenerConfig, ServerConfig
@@ -38,7 +40,6 @@ from ..edge.edge import ANSWERS, Edge
 from ..http.listeners import Listener
 from ..identity import engine  # noqa: F401  # once for all workers
 from ..logs import log_levels
-from ..namespaces.tenant import Tenant
 from ..runtime import memory
 from .entries import Entries
 from .relay import Relay
@@ -203,14 +204,19 @@ class _Relaying(Broker):
     elsewhere = NeedsLeader, StoreError
 
     def __init__(
-        self, upstream: Upstream, tally: Tally | None, config: ServerConfig, clock: Clock, metrics: Metrics
+        self,
+        upstream: Upstream,
+        tally: Tally | None,
+        config: ServerConfig,
+        clock: Clock,
+        metrics: Metrics,
+        on_answered: Callable[[Record], None] | None,
     ) -> None:
-        super().__init__(config, clock, metrics)
+        super().__init__(config, clock, metrics, on_answered if tally is None else tally.note)
         self._upstream = upstream
-        self.on_answered = None if tally is None else tally.note
 
-    async def _table(self, tenant: Tenant) -> list[Entry]:
-        return await self._stored(tenant.store)  # the server may have another configuration since a reload
+    async def _table(self, store: Store, *, active: bool) -> list[Entry]:
+        return await self._stored(store)  # the server may have another configuration since a reload
 
     async def _device(self, entry: Entry, options: Options) -> Device:
         connection = self._upstream.connection("audit", entry.path, entry.salt)

@@ -197,7 +197,7 @@ async def test_a_standby_without_the_certificates_of_a_device(audited, tmp_path,
         txn.delete(far.key)
 
     await server.tenant.store.run(enable)
-    await broker.follow(server.tenant)
+    await broker.follow(server.tenant.store, active=server.tenant.namespaces.active)
     assert broker.failures() == {"far/": "tls_ca_file has no valid certificates"}
     with pytest.raises(AuditFailed, match="tls_ca_file has no valid certificates"):
         await server.call("read", "sys/mounts")
@@ -206,7 +206,7 @@ async def test_a_standby_without_the_certificates_of_a_device(audited, tmp_path,
     assert broker.failures() == {}
     await asyncio.to_thread(certificates.unlink)
     await server.tenant.store.run(disable)
-    await broker.follow(server.tenant)
+    await broker.follow(server.tenant.store, active=server.tenant.namespaces.active)
     await server.call("read", "sys/mounts")
 
 
