@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 
 from ...framework import tasks
-from ..config import ListenerConfig, join_address
+from ..config import ConfigError, ListenerConfig, join_address
 from ..config.directives import reloaded_settings
 from ..requests.request import UnderWay
 from .client_socket import address_of
@@ -55,6 +55,7 @@ class Listener:
         self._server: Server | None = None
         self._accepting: asyncio.AbstractServer | asyncio.Task[None] | None = None
         self._reloads = self._reloaded = 0  # number of the last one that began, and of the last one with effect
+        self._pending_config: ListenerConfig | None = None  # of a reload in progress, which a later one must not undo
         self._handshakes = tasks.Group()
         self._unix_inode = 0
         self._has_headers = config.type == "tcp" and bool(config.proxy_protocol_behavior)  # of the PROXY protocol
@@ -141,16 +142,35 @@ class Listener:
             return
         self._reloads += 1
         number = self._reloads
-        old, new = self.config, changed or self.config
+        old, new = self.config, changed or self._pending_config or self.config
         settings = {name: value for name, value in reloaded_settings(new).items() if name.startswith("tls_")}
         if old.tls_acme_domains and new.tls_acme_domains:
             settings |= {"tls_cert_file": old.tls_cert_file, "tls_key_file": old.tls_key_file}
         config = replace(old, **settings)
-        self._files = await asyncio.to_thread(files_of, config)
-        context = await asyncio.to_thread(server_context, config)
-        await asyncio.to_thread(check_dates, config)
+        self._pending_config = new
+        try:
+            context = await self._read_tls_files(config)
+            await asyncio.to_thread(check_dates, config)
+        finally:
+            if number == self._reloads:
+                self._pending_config = None
         if number > self._reloaded:  # else a later one was faster, and has read newer files
             self._reloaded, self._tls, self.config = number, context, replace(self.config, **settings)
+
+    async def _read_tls_files(self, config: ListenerConfig) -> ServerContext:
+        """Create a TLS context from the files that ``config`` names. Raises ConfigError.
+
+        OpenSSL reads the certificate and its key in two steps, even from one file. If a renewal replaces the file in
+        between, they do not match although no file was ever wrong, so the files are read once more.
+        """
+        files = self._files = await asyncio.to_thread(files_of, config)
+        try:
+            return await asyncio.to_thread(server_context, config)
+        except ConfigError:
+            current_files = self._files = await asyncio.to_thread(files_of, config)
+            if current_files == files:
+                raise
+        return await asyncio.to_thread(server_context, config)
 
     def has_new_files(self) -> bool:
         """Whether the certificate files have changed since they were read."""

@@ -344,6 +344,37 @@ async def test_a_slow_reload_does_not_bring_back_the_old_certificate(authority, 
         connection.close()
 
 
+async def test_a_renewal_between_reading_the_certificate_and_its_key_does_not_fail_a_reload(
+    authority, server_pair, tls, monkeypatch, tmp_path
+):
+    create_context, renewed_pairs = listeners.server_context, []
+
+    def interrupted_by_renewal(config):
+        monkeypatch.setattr(listeners, "server_context", create_context)
+        old_certificate = tmp_path / "old.pem"
+        old_certificate.write_bytes(server_pair.cert.read_bytes())
+        renewed_pairs.append(authority.issue("server"))  # overwrites the listener's files
+        return create_context(replace(config, tls_cert_file=str(old_certificate)))
+
+    async with serving(tls()) as listener:
+        monkeypatch.setattr(listeners, "server_context", interrupted_by_renewal)
+        await listener.reload()
+        _, connection = await dial(listener, client_context(authority))
+        assert peer_serial(connection) == renewed_pairs[0].serial
+        connection.close()
+
+
+async def test_a_renewal_does_not_undo_a_reload_in_progress(authority, tls):
+    config = tls()
+    async with serving(config) as listener:
+        pair = await asyncio.to_thread(authority.issue, "renamed")
+        changed = replace(config, tls_cert_file=str(pair.cert), tls_key_file=str(pair.key))
+        await asyncio.gather(listener.reload(changed), listener.reload())
+        _, connection = await dial(listener, client_context(authority))
+        assert peer_serial(connection) == pair.serial
+        connection.close()
+
+
 async def test_a_reload_keeps_headers_that_change_meanwhile(tls, monkeypatch):
     """Worker processes get them from the listener's configuration."""
     real, headers = listeners.server_context, {"default": {"X-Own": ["new"]}}
