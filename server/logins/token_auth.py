@@ -16,8 +16,8 @@ from ...framework.messages import tidying
 from ...framework.wire import SECONDS, Wire
 from ..expiry.ttl import grant
 from ..requests.further import may_below
+from ..requests.handler_checks import uses_sudo
 from ..requests.request import CoreRequest
-from ..requests.sudo import uses_sudo
 from ..tokens import adopted
 from ..tokens.tokens import BATCH_PREFIX, ROOT_PATH, TokenEntry
 from .logins import auth_wire, identity_policies, renewal

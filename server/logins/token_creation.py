@@ -16,9 +16,9 @@ from ...framework.wire import PAIRS, STRINGS, parse_duration
 from ..expiry.ttl import Lifetime, grant
 from ..mounts.layout import Namespace
 from ..policy.policies import RESERVED, normalise
+from ..requests.handler_checks import uses_sudo
 from ..requests.limiting import admit_lease
 from ..requests.request import CoreRequest
-from ..requests.sudo import uses_sudo
 from ..tokens.entry import CREATOR
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry
 from .logins import auth_wire, identity_policies, token_created, token_type

@@ -91,7 +91,7 @@ class Namespaces:
         self._opening: dict[str, asyncio.Task[Tenant]] = {}
         self.in_progress = InProgress()  # requests, by the id of their namespace; without those to the root
         self._begun = False  # whether there is anything to close
-        self.reaper = Reaper(self)
+        self.reaper = Reaper(store, clock, self.expiry_index, self.live, self.tenant)
         self.deletions = Deletions(store, clock)
         self.plugins = RegisteredPlugins(current.config)
         self._revoker: asyncio.Task[None] | None = None

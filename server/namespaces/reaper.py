@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
+from ...framework.clock import Clock
 from ...framework.errors import NotFound, StoreError, Unavailable
 from ...framework.slices import Slices
 from ...framework.tasks import wait_at_most
-from ..mounts.layout import ROOT
+from ...storage.store import Store
+from ..expiry.expiry_index import ExpiryIndex
+from ..mounts.layout import ROOT, Namespace
 
 if TYPE_CHECKING:
-    from .namespaces import Namespaces
+    from .tenant import Tenant
 
 _log = logging.getLogger("caveau.server.namespaces")
 _INTERVAL = 1.0  # seconds
@@ -23,9 +27,17 @@ _AT_ONCE = 500  # entries that expire in one namespace before it is the next one
 class Reaper:
     """Only works on the active node. ``task`` is None on a standby."""
 
-    def __init__(self, namespaces: Namespaces) -> None:
-        self._namespaces = namespaces
-        self._expiry_index = namespaces.expiry_index
+    def __init__(
+        self,
+        store: Store,
+        clock: Clock,
+        expiry_index: ExpiryIndex,
+        namespaces: Mapping[str, Namespace],
+        open_tenant: Callable[[Namespace], Awaitable[Tenant]],
+    ) -> None:
+        """``namespaces`` is a live view of all namespaces except the root, by ID."""
+        self._store, self._clock, self._expiry_index = store, clock, expiry_index
+        self._namespaces, self._open_tenant = namespaces, open_tenant
         self._logged = "", 0.0  # why nothing could expire, and when that was logged
         self.task: asyncio.Task[None] | None = None
 
@@ -39,17 +51,15 @@ class Reaper:
     async def reap(self, *, wait: bool = True) -> int:
         """Expire due entries, up to some hundred in each namespace. Returns how many were started. Without ``wait``,
         slow ones continue in the background."""
-        namespaces, clock, begun, slices = self._namespaces, self._namespaces.clock, 0, Slices()
+        clock, begun, slices = self._clock, 0, Slices()
         now = clock.time()
-        due = [each for each in namespaces.live.values() if self._expiry_index.may_have_due(each.prefix, now)]
+        due = [each for each in self._namespaces.values() if self._expiry_index.may_have_due(each.prefix, now)]
         for namespace in (ROOT, *due):
             await slices.next()
             try:
-                if namespace is not ROOT and not await self._expiry_index.has_due(
-                    namespaces.store, namespace.prefix, now
-                ):
+                if namespace is not ROOT and not await self._expiry_index.has_due(self._store, namespace.prefix, now):
                     continue
-                tenant = await namespaces.tenant(namespace)
+                tenant = await self._open_tenant(namespace)
                 begun += await tenant.expiry.reap(clock.time(), _AT_ONCE, wait=wait)
             except NotFound:  # deleted in the meantime
                 pass

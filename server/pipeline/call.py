@@ -6,18 +6,29 @@ from collections.abc import Mapping
 from typing import Final
 
 from ...framework import Lease, View
+from ...framework.messages import Caller
 from ...framework.records import dataclass
 from ...framework.routes import Route
 from ...storage.prefix import PrefixView
 from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName
 from ..namespaces.tenant import Tenant
+from ..requests.further import FurtherRequests
 from ..requests.request import AfterCommit, CoreRequest, Incoming
 from ..tokens.tokens import TokenEntry
 from .passthrough import passthrough_headers
 
 WRITES: Final = frozenset({"create", "update", "patch"})
 _CHANGES: Final = WRITES | {"delete"}
+
+
+class _RoutedRequest(CoreRequest):
+    """A request that came through the pipeline, so that its handler can make subrequests."""
+
+    __slots__ = ()
+
+    def further(self) -> Caller:
+        return FurtherRequests(self, self.mount.point)
 
 
 @dataclass(slots=True)
@@ -51,7 +62,7 @@ class Call:
         """The request as its engine sees it."""
         incoming, mount = self.incoming, self.mount
         storage = PrefixView(view, mount.prefix)
-        req = CoreRequest(incoming.op, self.path, storage, incoming.data, incoming.id, mount.point)
+        req = _RoutedRequest(incoming.op, self.path, storage, incoming.data, incoming.id, mount.point)
         req.incoming, req.tenant, req.mount, req.root = incoming, self.tenant, mount, view
         req.remote_address, req.peer_certificates = incoming.remote_address, incoming.peer_certificates
         req.body, req.large, req.path_names = incoming.body, incoming.large, self.names

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from ...framework import Request, Response, View
-from ...framework.messages import Caller, Handler
+from ...framework.messages import Handler
 from ...framework.records import dataclass
 from ...storage.transaction import on_commit
 from ..mounts.mounts import Mount
@@ -149,11 +149,6 @@ class CoreRequest(Request):
         tenant = self.tenant
         tell = partial(tenant.namespaces.events.happened, tenant.namespace.path, self.mount, self.path, event_type)
         self.on_commit(partial(tell, describe))
-
-    def further(self) -> Caller:
-        from .further import FurtherRequests  # which needs this module
-
-        return FurtherRequests(self, self.mount.point)
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
         if self.incoming.outcome.result is None:

@@ -18,7 +18,7 @@ from ..mounts import catalog
 from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, clean_path
 from ..mounts.plugin_versions import normalized
 from ..namespaces.mount_table import has_leases
-from ..requests.equivalent_paths import authorize_as
+from ..requests.handler_checks import authorize_as
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 

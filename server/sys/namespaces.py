@@ -12,8 +12,8 @@ from ...framework import Field, NoParams, Params, Response, delete, list_, patch
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import MAP, PATH_NAME
 from ..mounts.layout import Namespace, hash_unlock_key
+from ..requests.handler_checks import uses_sudo
 from ..requests.request import CoreRequest
-from ..requests.sudo import uses_sudo
 from ..tokens.tokens import random_id
 from .base import SystemRoutes, measured
 

@@ -14,7 +14,7 @@ from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount
 from ..mounts.plugin_versions import normalized, order
 from ..namespaces import kept_mounts
-from ..requests.equivalent_paths import authorize_as
+from ..requests.handler_checks import authorize_as
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, unsupported_path
 from .plugin_registration import RegisterParams, checked, recognized

@@ -9,8 +9,8 @@ from typing import Annotated, Any, Final, Protocol
 from ...framework import Field, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotActive, PermissionDenied, existing
 from ...framework.params import PageParams
+from ..requests.handler_checks import uses_sudo
 from ..requests.request import CoreRequest
-from ..requests.sudo import uses_sudo
 from ..tokens.tokens import random_id
 from ..webhooks.gate import Owner, described, objection, owns
 from ..webhooks.webhook import Webhook

@@ -1,4 +1,4 @@
-"""Applies policies to requests whose handler finds out that the path is another name for a different one."""
+"""Policy checks that only a handler can make, because they depend on parameters or stored data."""
 
 from __future__ import annotations
 
@@ -7,6 +7,17 @@ from ..mounts.canonical import resolve_by_route
 from ..policy.paths import specificity
 from .control_group import NeedsApproval
 from .request import CoreRequest
+
+
+def uses_sudo(req: CoreRequest) -> bool:
+    """Whether the caller has ``sudo`` for this request. Call it only for what needs that: it raises NeedsApproval if
+    others have to approve the use."""
+    decision = req.decision
+    if decision is None or not decision.sudo:
+        return False
+    if decision.control is not None and (factors := decision.control.lacks(req.incoming.approved, sudo=True)):
+        raise NeedsApproval(req.caller, factors, decision.control.ttl)
+    return True
 
 
 def authorize_as(req: CoreRequest, path: str) -> None:
