@@ -1,10 +1,8 @@
-"""Templates for names of users, such as ``{{.RoleName | truncate 8}}-{{random 20}}``, and for texts with such names.
+"""Username templates, such as ``{{.RoleName | truncate 8}}-{{random 20}}``, and the templates in LDIF values.
 
-They use a subset of Go's template language: strings, numbers, the fields, calls of the functions below, pipes,
-parentheses and ``if``. Nothing else is supported, so a template has no access to other data.
-
-``agent/template/`` has the whole language. Its parser alone is larger than this module, and takes four times as long to
-import.
+They are limited to a subset of Go's template language: strings, numbers, the caller's fields, the functions below,
+pipes, parentheses and ``if``. There are no loops, variables or template calls, so each node is evaluated exactly once,
+and the limit on a template's length also limits the work. A template has no access to any other data.
 """
 
 from __future__ import annotations
@@ -16,230 +14,226 @@ import secrets
 import string
 import uuid
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple, TypeAlias
 
 from ..framework.base64text import bare
 from ..framework.errors import InvalidRequest
 from ..framework.go_dates import formatted
+from ..framework.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
 
-_LONGEST_TEMPLATE, _LONGEST = 4096, 1024  # characters
-_ACTION = re.compile(r"\{\{(.*?)\}\}", re.DOTALL)
-_TRIMMED = re.compile(r"\s*(\{\{)-(?=\s)|(?<=\s)-(\}\})\s*")
-_TOKEN = re.compile(
-    r"""\s*(?:(?P<text>"(?:[^"\\\n]|\\["\\])*"|`[^`]*`)|(?P<number>\d{1,4})(?!\w)|(?P<field>\.\w+)|(?P<function>[a-z]\w*)
-    |(?P<sign>[|()]))""",
-    re.VERBOSE,
-)
-_DEEPEST = 16
-_LETTERS = string.ascii_letters + string.digits
+_MAX_TEMPLATE_LENGTH = 4096
+_MAX_FUNCTION_RESULT_LENGTH = 4096
+_MAX_NAME_LENGTH = 1024
+_MAX_NESTING_DEPTH = 16
+_SUPPORTED_LITERAL = re.compile(r'"(?:[^"\\]|\\["\\])*"|`[^`]*`|\d{1,4}')
+_RANDOM_ALPHABET = string.ascii_letters + string.digits
+_SYNTAX_MESSAGES = {
+    SyntaxProblem.BLOCKS_TOO_DEEP: "too many nested ifs",
+    SyntaxProblem.INVALID_TOKEN: "cannot read {excerpt!r}",
+    SyntaxProblem.MISSING_COMMAND: "a function is missing",
+    SyntaxProblem.MISSING_COMMAND_AFTER_PIPE: "a function is missing",
+    SyntaxProblem.MISSING_END: "an if has no end",
+    SyntaxProblem.PARENTHESES_TOO_DEEP: "too many parentheses",
+    SyntaxProblem.UNCLOSED_ACTION: "every {{{{ needs its }}}}",
+    SyntaxProblem.UNCLOSED_PARENTHESIS: "a ) is missing",
+    SyntaxProblem.UNEXPECTED_TOKEN: "{excerpt!r} is not expected",
+}
 
-
-class _Wrong(Exception):
-    """An error in a template."""
+_Value: TypeAlias = str | int | bool
 
 
 def render(template: str, fields: Mapping[str, str], now: float) -> str:
-    """Return the name that a template results in, with ``fields`` such as ``DisplayName``. Raises InvalidRequest."""
+    """Render a username from ``fields`` such as ``DisplayName``, and check that it is one printable line.
+
+    ``now`` is in seconds since the epoch. Raises InvalidRequest.
+    """
     try:
-        text = filled(bare(template), fields, now)
+        name = render_text(bare(template), fields, now).strip()  # long templates span several lines
     except InvalidRequest as error:
         raise InvalidRequest(f"unable to initialize username template: {error}") from None
-    text = text.strip()  # long templates have several lines
-    if "{{" in text or not text or len(text) > _LONGEST or not text.isprintable():
+    if "{{" in name or not name or len(name) > _MAX_NAME_LENGTH or not name.isprintable():
         raise InvalidRequest(
             "unable to initialize username template: the result must be one line of at most "
-            f"{_LONGEST} characters, and every {{{{ needs its }}}}"
+            f"{_MAX_NAME_LENGTH} characters, and every {{{{ needs its }}}}"
         )
-    return text
+    return name
 
 
-def filled(template: str, fields: Mapping[str, str], now: float) -> str:
-    """Return ``template`` with the results of its actions. Bytes that are not UTF-8, as in the result of ``utf16le``,
-    are surrogate escapes. Raises InvalidRequest."""
-    functions = _functions(now)
+def render_text(template: str, fields: Mapping[str, str], now: float) -> str:
+    """Render a template to arbitrary text. Raises InvalidRequest.
 
-    def evaluate(action: str) -> Any:
-        tokens = _Tokens(action)
-        value = _pipeline(tokens, fields, functions)
-        if tokens.kind:
-            raise _Wrong(f"{tokens.value!r} is not expected")
-        return value
-
+    Bytes that are not UTF-8, as in the result of ``utf16le``, are surrogate escapes.
+    """
+    if len(template) > _MAX_TEMPLATE_LENGTH:
+        raise InvalidRequest(f"it has more than {_MAX_TEMPLATE_LENGTH} characters")
     try:
-        if len(template) > _LONGEST_TEMPLATE:
-            raise _Wrong(f"it has more than {_LONGEST_TEMPLATE} characters")
-        template = _TRIMMED.sub(lambda found: found[1] or found[2], template)
-        text, end = _section(iter(_ACTION.split(template)), evaluate)
-        if end:
-            raise _Wrong(f"{end!r} is not expected")
-    except _Wrong as error:
-        raise InvalidRequest(str(error)) from None
-    return text
+        tree = parse(template, max_depth=_MAX_NESTING_DEPTH, legacy_syntax=True)
+    except TemplateSyntaxError as error:
+        if error.problem is SyntaxProblem.MISSING_END and error.excerpt != "if":
+            raise _undefined_function(error.excerpt) from None
+        raise InvalidRequest(_SYNTAX_MESSAGES[error.problem].format(excerpt=error.excerpt)) from None
+    if tree.definitions:
+        raise _undefined_function("define")
+    return _Evaluator(fields, _functions(now)).render(tree.nodes)
 
 
-def _section(pieces: Iterator[str], evaluate: Callable[[str], Any], depth: int = 0) -> tuple[str, str]:
-    """Fill in a template up to an ``else`` or ``end``. Returns the text, and the action at its end. ``pieces``: texts
-    and actions by turns."""
-    if depth > _DEEPEST:
-        raise _Wrong("too many nested ifs")
-    filled = next(pieces)
-    for action in map(str.strip, pieces):
-        if re.match(r"(else|end)(?!\w)", action):
-            return filled, action
-        condition = re.match(r"if(?!\w)(.*)", action, re.DOTALL)
-        filled += _chosen(condition[1], pieces, evaluate, depth) if condition else str(evaluate(action))
-        filled += next(pieces)
-    return filled, ""
+def shortened(name: str, max_bytes: int) -> str:
+    """Shorten ``name`` to ``max_bytes``, unless that is 0.
 
-
-def _chosen(condition: str, pieces: Iterator[str], evaluate: Callable[[str], Any], depth: int) -> str:
-    """Fill in both branches of an ``if``, so that errors are found at once, and return the chosen one."""
-    is_true = bool(evaluate(condition.strip()))
-    text, end = _section(pieces, evaluate, depth + 1)
-    other = ""
-    if another := re.fullmatch(r"else\s+if(?!\w)(.*)", end, re.DOTALL):
-        other, end = _chosen(another[1], pieces, evaluate, depth + 1), "end"
-    elif end == "else":
-        other, end = _section(pieces, evaluate, depth + 1)
-    if end != "end":
-        raise _Wrong("an if has no end")
-    return text if is_true else other
-
-
-def shortened(name: str, longest: int) -> str:
-    """Return a name with at most ``longest`` bytes; 0: any number. Its random part may be at the end, so a shorter name
-    ends with a hash of the whole."""
-    if not longest or len(name.encode()) <= longest:
+    A shortened name ends with a hash of the whole name, because the part that was cut off may be the random one.
+    """
+    if not max_bytes or len(name.encode()) <= max_bytes:
         return name
-    end = ("-" + hashlib.sha256(name.encode()).hexdigest()[:16])[-longest:]
-    return name.encode()[: longest - len(end)].decode(errors="ignore") + end
+    suffix = ("-" + hashlib.sha256(name.encode()).hexdigest()[:16])[-max_bytes:]
+    return name.encode()[: max_bytes - len(suffix)].decode(errors="ignore") + suffix
 
 
-class _Tokens:
-    """The tokens between ``{{`` and ``}}``. ``kind`` is the kind of the current token, and empty at the end."""
+class _Function(NamedTuple):
+    """A template function. If ``parameter_types`` is None, the function checks its own arguments."""
 
-    def __init__(self, text: str) -> None:
-        self._found = self._read(text)
-        self.kind, self.value = "", ""
-        self.next()
-
-    def next(self) -> None:
-        self.kind, self.value = next(self._found, ("", ""))
-
-    @staticmethod
-    def _read(text: str) -> Iterator[tuple[str, str]]:
-        place = 0
-        while place < len(text):
-            found = _TOKEN.match(text, place)
-            if found is None:
-                raise _Wrong(f"cannot read {text[place : place + 32]!r}")
-            place = found.end()
-            yield str(found.lastgroup), found[found.lastgroup or 0]
+    parameter_types: tuple[type, ...] | None
+    call: Callable[..., _Value]
 
 
-def _pipeline(tokens: _Tokens, fields: Mapping[str, str], functions: Mapping[str, Any], depth: int = 0) -> Any:
-    if depth > _DEEPEST:
-        raise _Wrong("too many parentheses")
-    piped: list[Any] = []
-    while True:
-        name = tokens.value if tokens.kind == "function" else ""
-        if name:
-            tokens.next()
-        operands = []
-        while tokens.kind and tokens.value not in ("|", ")"):
-            operands.append(_operand(tokens, fields, functions, depth))
-        if name:
-            piped = [_call(name, [*operands, *piped], functions)]
-        elif len(operands) == 1 and not piped:
-            piped = operands
+class _Evaluator:
+    """Evaluates the supported subset of a syntax tree, and raises InvalidRequest for anything else."""
+
+    def __init__(self, fields: Mapping[str, str], functions: Mapping[str, _Function]) -> None:
+        self._fields, self._functions = fields, functions
+
+    def render(self, body: nodes.Nodes) -> str:
+        return "".join(map(self._render_node, body))
+
+    def _render_node(self, node: nodes.Node) -> str:
+        match node:
+            case nodes.Text():
+                return node.text
+            case nodes.Action():
+                return str(self._evaluate_pipeline(node.pipeline))
+            case nodes.Branch(keyword="if"):
+                # Engines validate a template by rendering it once when it is written. Rendering both branches reports
+                # a mistake then, and not when some later request takes the other branch.
+                condition = self._evaluate_pipeline(node.pipeline)
+                if_true, if_false = self.render(node.body), self.render(node.else_body)
+                return if_true if condition else if_false
+            case nodes.TemplateCall():
+                raise _undefined_function("template")
+            case _:
+                raise _undefined_function(node.keyword)
+
+    def _evaluate_pipeline(self, pipeline: nodes.Pipeline) -> _Value:
+        if pipeline.variables:
+            raise InvalidRequest(f"cannot read {pipeline.variables[0][:32]!r}")
+        piped: list[_Value] = []
+        for command in pipeline.commands:
+            first, *rest = _separate_fields(command)
+            if isinstance(first, nodes.Function):
+                piped = [self._call(first.name, [*map(self._evaluate_operand, rest), *piped])]
+                continue
+            values = [self._evaluate_operand(operand) for operand in (first, *rest)]
+            if rest or piped:
+                raise InvalidRequest("a function is missing")
+            piped = values
+        return piped[0]
+
+    def _evaluate_operand(self, operand: nodes.Expression) -> _Value:
+        match operand:
+            case nodes.Literal(value=str() | int() as value) if _SUPPORTED_LITERAL.fullmatch(operand.source):
+                return value
+            case nodes.FieldChain(names=(name,)):
+                if name not in self._fields:
+                    known_fields = ", ".join(f".{field}" for field in self._fields)
+                    raise InvalidRequest(f"there is no .{name}; use one of: {known_fields}")
+                return self._fields[name]
+            case nodes.Function():
+                return self._call(operand.name, [])
+            case nodes.Pipeline():
+                return self._evaluate_pipeline(operand)
+            case nodes.Literal(source=source) | nodes.Variable(name=source):
+                raise InvalidRequest(f"cannot read {source[:32]!r}")
+            case _:
+                raise InvalidRequest("cannot read '.'")
+
+    def _call(self, name: str, arguments: list[_Value]) -> _Value:
+        if name not in self._functions:
+            raise _undefined_function(name)
+        parameter_types, call = self._functions[name]
+        if parameter_types is not None and tuple(map(type, arguments)) != parameter_types:
+            expected = ", ".join("a number" if kind is int else "a text" for kind in parameter_types) or "nothing"
+            raise InvalidRequest(f"{name} takes {expected}")
+        result = call(*arguments)
+        if isinstance(result, str) and len(result) > _MAX_FUNCTION_RESULT_LENGTH:
+            raise InvalidRequest("the result is too long")
+        return result
+
+
+def _separate_fields(command: nodes.Command) -> Iterator[nodes.Expression]:
+    """Yield the operands of a command, with each field as an operand of its own.
+
+    All values are strings or numbers and have no fields, so ``truncate 8.RoleName`` means ``truncate 8 .RoleName``.
+    """
+    for operand in command:
+        if isinstance(operand, nodes.FieldChain):
+            if not isinstance(operand.target, nodes.Dot):
+                yield operand.target
+            yield from (nodes.FieldChain(nodes.Dot(), (name,)) for name in operand.names)
         else:
-            raise _Wrong("a function is missing")
-        if tokens.value != "|" or tokens.kind != "sign":
-            return piped[0]
-        tokens.next()
+            yield operand
 
 
-def _operand(tokens: _Tokens, fields: Mapping[str, str], functions: Mapping[str, Any], depth: int) -> Any:
-    kind, value = tokens.kind, tokens.value
-    tokens.next()
-    match kind:
-        case "text":
-            return value[1:-1] if value[0] == "`" else re.sub(r"\\(.)", r"\1", value[1:-1])
-        case "number":
-            return int(value)
-        case "field":
-            if value[1:] not in fields:
-                raise _Wrong(f"there is no {value}; use one of: {', '.join(f'.{name}' for name in fields)}")
-            return fields[value[1:]]
-        case "function":
-            return _call(value, [], functions)
-        case _:
-            if value != "(":
-                raise _Wrong(f"{value!r} is not expected")
-            inner = _pipeline(tokens, fields, functions, depth + 1)
-            if tokens.value != ")":
-                raise _Wrong("a ) is missing")
-            tokens.next()
-            return inner
+def _undefined_function(name: str) -> InvalidRequest:
+    return InvalidRequest(f"function {name!r} not defined")
 
 
-def _call(name: str, arguments: list[Any], functions: Mapping[str, Any]) -> Any:
-    if name not in functions:
-        raise _Wrong(f"function {name!r} not defined")
-    types, function = functions[name]
-    if types is not None and [type(each) for each in arguments] != list(types):
-        wanted = ", ".join("a number" if each is int else "a text" for each in types) or "nothing"
-        raise _Wrong(f"{name} takes {wanted}")
-    result = function(*arguments)
-    if isinstance(result, str) and len(result) > _LONGEST_TEMPLATE:
-        raise _Wrong("the result is too long")
-    return result
-
-
-def _functions(now: float) -> dict[str, tuple[tuple[type, ...] | None, Callable[..., Any]]]:
-    """Return the functions by name, each with the types of its arguments. None means any arguments."""
+def _functions(now: float) -> dict[str, _Function]:
+    """Return the template functions by name. Those that read the clock use ``now``."""
     return {
-        "eq": ((str, str), str.__eq__),
-        "ne": ((str, str), str.__ne__),
-        "random": ((int,), lambda length: "".join(secrets.choice(_LETTERS) for _ in range(min(length, _LONGEST)))),
-        "truncate": ((int, str), lambda length, text: text[:length]),
-        "truncate_sha256": ((int, str), _truncate_sha256),
-        "uppercase": ((str,), str.upper),
-        "lowercase": ((str,), str.lower),
-        "replace": ((str, str, str), lambda old, new, text: text.replace(old, new)),
-        "sha256": ((str,), lambda text: hashlib.sha256(text.encode()).hexdigest()),
-        "base64": ((str,), lambda text: base64.b64encode(text.encode(errors="surrogateescape")).decode()),
-        "utf16le": ((str,), lambda text: text.encode("utf-16-le").decode(errors="surrogateescape")),
-        "unix_time": ((), lambda: str(int(now))),
-        "unix_time_millis": ((), lambda: str(int(now * 1000))),
-        "timestamp": ((str,), lambda layout: formatted(layout, now)),
-        "uuid": ((), lambda: str(uuid.uuid4())),
-        "printf": (None, _printf),
+        "eq": _Function((str, str), str.__eq__),
+        "ne": _Function((str, str), str.__ne__),
+        "random": _Function((int,), _random),
+        "truncate": _Function((int, str), lambda length, text: text[:length]),
+        "truncate_sha256": _Function((int, str), _truncate_sha256),
+        "uppercase": _Function((str,), str.upper),
+        "lowercase": _Function((str,), str.lower),
+        "replace": _Function((str, str, str), lambda old, new, text: text.replace(old, new)),
+        "sha256": _Function((str,), lambda text: hashlib.sha256(text.encode()).hexdigest()),
+        "base64": _Function((str,), lambda text: base64.b64encode(text.encode(errors="surrogateescape")).decode()),
+        "utf16le": _Function((str,), lambda text: text.encode("utf-16-le").decode(errors="surrogateescape")),
+        "unix_time": _Function((), lambda: str(int(now))),
+        "unix_time_millis": _Function((), lambda: str(int(now * 1000))),
+        "timestamp": _Function((str,), lambda layout: formatted(layout, now)),
+        "uuid": _Function((), lambda: str(uuid.uuid4())),
+        "printf": _Function(None, _printf),
     }
 
 
+def _random(length: int) -> str:
+    return "".join(secrets.choice(_RANDOM_ALPHABET) for _ in range(min(length, _MAX_NAME_LENGTH)))
+
+
 def _truncate_sha256(length: int, text: str) -> str:
-    """Truncate ``text`` if it is too long, and end it with 8 characters of its hash."""
+    """Truncate ``text`` if it is longer than ``length``, and end it with 8 characters of its hash."""
     if length <= 8:
-        raise _Wrong("truncate_sha256 needs a length of more than 8")
+        raise InvalidRequest("truncate_sha256 needs a length of more than 8")
     return text if len(text) <= length else text[: length - 8] + hashlib.sha256(text.encode()).hexdigest()[:8]
 
 
-def _printf(form: Any = None, *values: Any) -> str:
-    if not isinstance(form, str):
-        raise _Wrong("printf takes a text and its values")
-    left = list(values)
+def _printf(format_string: Any = None, *values: _Value) -> str:
+    """Format ``values`` with the verbs ``%s``, ``%d``, ``%v`` and ``%q``. Widths and flags are not supported."""
+    if not isinstance(format_string, str):
+        raise InvalidRequest("printf takes a text and its values")
+    remaining = list(reversed(values))
 
-    def verb(found: re.Match[str]) -> str:
-        if found[0] == "%%":
+    def format_verb(verb: re.Match[str]) -> str:
+        if verb[0] == "%%":
             return "%"
-        if found[1] not in ("s", "d", "v", "q") or not left:
-            raise _Wrong("printf supports %s, %d, %v and %q, each with its value")
-        value = str(left.pop(0))
-        # Without Go's escapes: in Active Directory, for which it is used, they would be part of the password.
-        return f'"{value}"' if found[1] == "q" else value
+        if verb[1] not in ("s", "d", "v", "q") or not remaining:
+            raise InvalidRequest("printf supports %s, %d, %v and %q, each with its value")
+        value = str(remaining.pop())
+        # %q adds no escapes, unlike Go's. It quotes passwords for Active Directory, which would keep the backslashes.
+        return f'"{value}"' if verb[1] == "q" else value
 
-    text = re.sub(r"%(.|$)", verb, form, flags=re.DOTALL)
-    if left:
-        raise _Wrong("printf has more values than its text uses")
+    text = re.sub(r"%(.|$)", format_verb, format_string, flags=re.DOTALL)
+    if remaining:
+        raise InvalidRequest("printf has more values than its text uses")
     return text

@@ -19,9 +19,11 @@ import orjson
 
 from ..framework.errors import InvalidRequest
 from ..framework.records import dataclass
+from ..framework.regex import DEFAULT_MAX_MEMORY_BYTES, Regex, RegexError, compile_legacy
 
 Entry = Mapping[str, Any]
 Test = Callable[[Entry], bool]
+LegacyPatternHandler = Callable[[RegexError], None]
 
 FIELDS: Final = {
     "mount_point": "/request/mount_point",
@@ -32,18 +34,30 @@ FIELDS: Final = {
 }
 _LONGEST: Final = 4096
 _DEEPEST: Final = 50
+_UNTRUSTED_REGEX_MEMORY_BYTES: Final = 256 << 10  # for each pattern; this also limits the time to compile it
+_UNTRUSTED_REGEX_INSTRUCTIONS: Final = 2000  # for all patterns of an expression together
 _TOKEN: Final = re.compile(r'\s*(?:(==|!=|\(|\))|"((?:[^"\\]|\\.)*)"|`([^`]*)`|([\w./*+@:$-]+))')
 _WORDS: Final = frozenset({"and", "or", "not", "in", "contains", "matches", "is", "empty"})
 
 
-def condition(text: str, fields: Mapping[str, str] = FIELDS, *, patterns: bool = True) -> Test:
-    """Compile an expression to a test. ``fields`` are names of selectors. Raises InvalidRequest.
+def condition(
+    text: str,
+    fields: Mapping[str, str] = FIELDS,
+    *,
+    untrusted: bool = False,
+    on_legacy_pattern: LegacyPatternHandler | None = None,
+) -> Test:
+    """Compile an expression to a test. ``fields`` maps the names of selectors to JSON pointers. Raises InvalidRequest.
 
-    Without ``patterns``, regular expressions are refused. They can take very long, so only trusted users may send them.
+    The regular expressions of an ``untrusted`` expression must be small, because they run on the event loop.
+
+    Pass ``on_legacy_pattern`` for an expression that an earlier release may have accepted. It is called for each
+    pattern that is valid only in Python's syntax. Such a pattern is not evaluated: the test passes every entry that it
+    could have passed with the pattern.
     """
     if len(text) > _LONGEST:
         raise InvalidRequest(f"the expression is longer than {_LONGEST} characters")
-    parser = _Parser(text, fields, patterns)
+    parser = _Parser(text, fields, untrusted, on_legacy_pattern)
     test = parser.either()
     if parser.peek() is not None:
         raise parser.problem("the end")
@@ -58,15 +72,21 @@ class Exclusion:
     fields: tuple[tuple[str, ...], ...]
 
 
-def exclusions(text: str) -> tuple[Exclusion, ...]:
-    """Parse the option ``exclude``: a JSON list of ``{"condition": ..., "fields": [...]}``. Raises InvalidRequest."""
+def exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None = None) -> tuple[Exclusion, ...]:
+    """Parse the option ``exclude``: a JSON list of ``{"condition": ..., "fields": [...]}``. Raises InvalidRequest.
+
+    See ``condition`` for ``on_legacy_pattern``.
+    """
     try:
         given: Any = orjson.loads(text)
         pairs = [(each.get("condition") or "", list(each["fields"])) for each in given]
         if not pairs or any(not isinstance(c, str) or not f for c, f in pairs) or len(text) > 4 * _LONGEST:
             raise ValueError
         return tuple(
-            Exclusion(condition(test) if test else lambda _: True, tuple(_pointer(field) for field in fields))
+            Exclusion(
+                condition(test, on_legacy_pattern=on_legacy_pattern) if test else lambda _: True,
+                tuple(_pointer(field) for field in fields),
+            )
             for test, fields in pairs
         )
     except (ValueError, AttributeError, TypeError, KeyError):
@@ -112,8 +132,12 @@ def _text(value: Any) -> str:
 
 
 class _Parser:
-    def __init__(self, text: str, fields: Mapping[str, str], patterns: bool) -> None:
-        self._fields, self._patterns = fields, patterns
+    def __init__(
+        self, text: str, fields: Mapping[str, str], untrusted: bool, on_legacy_pattern: LegacyPatternHandler | None
+    ) -> None:
+        self._fields, self._untrusted, self._on_legacy_pattern = fields, untrusted, on_legacy_pattern
+        self._regex_instructions = 0
+        self._is_negated = False  # whether an odd number of `not` operators encloses the current position
         self._tokens: list[tuple[str, bool]] = []  # text, and whether it is quoted
         self._next = self._depth = 0
         position, end = 0, len(text.rstrip())
@@ -171,7 +195,9 @@ class _Parser:
             raise InvalidRequest("the expression nests too deeply")
         try:
             if self.take("not"):
+                self._is_negated = not self._is_negated
                 inner = self.one()
+                self._is_negated = not self._is_negated
                 return lambda entry: not inner(entry)
             if self.take("("):
                 test = self.either()
@@ -195,17 +221,32 @@ class _Parser:
             test = lambda entry: not _at(entry, pointer)  # noqa: E731
         elif self.take("contains"):
             test = _holds(self.selector(first), self.value("a value"))
-        elif self._patterns and self.take("matches"):
-            test = _matches(self.selector(first), self.value("a regular expression"))
+        elif self.take("matches"):
+            test = self._regex_test(self.selector(first), self.value("a regular expression"), negated)
         elif not negated and (sign := self.take("==", "!=")):
             negated = sign == "!="
             pointer, value = self.selector(first), self.value("a value")
             test = lambda entry: _text(_at(entry, pointer)) == value  # noqa: E731
         else:
-            raise self.problem(
-                "==, !=, in, contains, matches or is" if self._patterns else "==, !=, in, contains or is"
-            )
+            raise self.problem("==, !=, in, contains, matches or is")
         return (lambda entry: not test(entry)) if negated else test
+
+    def _regex_test(self, pointer: tuple[str, ...], pattern: str, negated: bool) -> Test:
+        """Compile the test for ``matches``. ``negated`` is true for ``not matches``; the caller inverts the result."""
+        try:
+            regex = Regex(pattern, _UNTRUSTED_REGEX_MEMORY_BYTES if self._untrusted else DEFAULT_MAX_MEMORY_BYTES)
+        except RegexError as error:
+            if self._on_legacy_pattern is None or compile_legacy(pattern) is None:
+                raise InvalidRequest(f"invalid regular expression: {error}") from None
+            self._on_legacy_pattern(error)
+            # The result of this comparison is unknown, so assume the one that helps the whole expression to pass:
+            # true under an even number of negations, and false under an odd number. The other comparisons still apply.
+            assumed_result = negated == self._is_negated
+            return lambda _: assumed_result
+        self._regex_instructions += regex.program_size
+        if self._untrusted and self._regex_instructions > _UNTRUSTED_REGEX_INSTRUCTIONS:
+            raise InvalidRequest("invalid regular expression: the patterns of this filter are too large")
+        return lambda entry: regex.matches(_text(_at(entry, pointer)))
 
     def selector(self, text: str) -> tuple[str, ...]:
         pointer = self._fields.get(text, text)
@@ -222,11 +263,3 @@ def _holds(pointer: tuple[str, ...], value: str) -> Test:
         return value in _text(found)
 
     return test
-
-
-def _matches(pointer: tuple[str, ...], pattern: str) -> Test:
-    try:
-        compiled = re.compile(pattern)
-    except re.error as error:
-        raise InvalidRequest(f"invalid regular expression: {error}") from None
-    return lambda entry: compiled.search(_text(_at(entry, pointer))[:_LONGEST]) is not None

@@ -29,7 +29,7 @@ class Value:
 
     def fill(self, fields: Mapping[str, str], now: float) -> bytes:
         """Raises InvalidRequest."""
-        text = name_templates.filled(self.template, fields, now)
+        text = name_templates.render_text(self.template, fields, now)
         if self.encoded:
             return base64text.decode(text.strip(), f"{self.template[:64]!r} does not result in base64")
         return text.encode(errors="surrogateescape")

@@ -7,6 +7,7 @@ memory ends the process.
 from __future__ import annotations
 
 import base64
+import importlib.util
 import json
 import re
 import resource
@@ -16,6 +17,7 @@ import sys
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import lru_cache
+from pathlib import Path
 from typing import Any
 
 import msgpack
@@ -190,6 +192,32 @@ def _plain(value: Any) -> Any:
     return base64.b64encode(value).decode() if isinstance(value, bytes | bytearray) else value
 
 
+@lru_cache(1)
+def _regex_module() -> Any:
+    """Load ``framework/regex.py`` by its file name. Importing it as part of its package would load the framework."""
+    spec = importlib.util.spec_from_file_location("caveau_regex", Path(__file__).parents[1] / "regex.py")
+    assert spec is not None
+    assert spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def _regex_replace(text: str, pattern: str, replacement: str) -> str:
+    """Replace all matches of ``pattern``. In CEL, a replacement refers to a group as ``\\1``, and ``$`` is literal."""
+
+    def expand(match: Any) -> str:
+        def substitute(escape: re.Match[str]) -> str:
+            group: str | None = "\\" if escape[1] else match.group(escape[2] or escape[3] or "")
+            if group is None:
+                raise ValueError("the replacement has an invalid escape sequence, or refers to an unknown group")
+            return group
+
+        return re.sub(r"\\(?:(\\)|([0-9])|g<(\w+)>)?", substitute, replacement)
+
+    return str(_regex_module().Regex(pattern).replace_all(text, expand))
+
+
 def _function(name: str, result: Any, *overloads: tuple[Any, ...], work: Any) -> Any:
     """Declare a function. ``overloads``: the types of its parameters."""
     return cel.FunctionDecl(
@@ -209,7 +237,7 @@ _FUNCTIONS = [
               work=_encode_json),
     _function("sets.contains", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: all(each in a for each in b)),
     _function("sets.intersects", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: any(each in a for each in b)),
-    _function("regex.replace", _T.STRING, (_T.STRING, _T.STRING, _T.STRING), work=lambda t, p, new: re.sub(p, new, t)),
+    _function("regex.replace", _T.STRING, (_T.STRING, _T.STRING, _T.STRING), work=_regex_replace),
 ]  # fmt: skip
 
 if __name__ == "__main__":

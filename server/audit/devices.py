@@ -139,7 +139,7 @@ class Devices:
                 known.entry = entry
                 continue
             try:
-                opened = await self._opened(entry, *await self._made(entry, Options(entry.options)))
+                opened = await self._opened(entry, *await self._made(entry, Options(entry.options), is_new=False))
             except InvalidRequest as error:
                 if known is not None:  # continue with its old settings
                     _log.error("audit device %s: %s", entry.path, error)
@@ -165,8 +165,12 @@ class Devices:
             channel.fail(why)
         return Enabled(entry, formatter, channel)
 
-    async def _made(self, entry: Entry, options: Options) -> tuple[Formatter, Device]:
-        formatter = Formatter(options, bytes.fromhex(entry.salt), prefixes=self._config.allow_audit_log_prefixing)
+    async def _made(self, entry: Entry, options: Options, *, is_new: bool) -> tuple[Formatter, Device]:
+        """Create the formatter and the device. Only a new device is rejected for a pattern in Python's syntax."""
+        prefixes = self._config.allow_audit_log_prefixing
+        formatter = Formatter(options, bytes.fromhex(entry.salt), prefixes=prefixes, legacy_patterns=not is_new)
+        for warning in formatter.warnings:
+            _log.error("audit device %s: unsupported regular expression in %s", entry.path, warning)
         return formatter, await self._device(entry, options)
 
     async def _device(self, entry: Entry, options: Options) -> Device:
@@ -182,7 +186,7 @@ class Devices:
         InvalidRequest."""
         self._check_free(entry.path)
         options = Options(entry.options)
-        formatter, device = await self._made(entry, options)
+        formatter, device = await self._made(entry, options, is_new=True)
         channel = Channel(entry.path, device, self._metrics)
         try:
             test = formatter.test(self._clock.time(), str(uuid.uuid4()))

@@ -26,6 +26,7 @@ from ...framework.errors import (
     UnsupportedPath,
 )
 from ...framework.messages import WrapInfo
+from ...framework.regex import RegexError
 from ..filters import condition, exclusions, without
 from . import jsonx
 from .hashing import Hash, Hasher, clear, hidden
@@ -65,10 +66,28 @@ class Formatter:
     those for the token and mount are cached, and the entry of a response reuses that of its request.
     """
 
-    def __init__(self, options: Options, salt: bytes, *, prefixes: bool) -> None:
-        """``prefixes`` is whether the server's configuration allows the option ``prefix``. Raises InvalidRequest."""
+    def __init__(self, options: Options, salt: bytes, *, prefixes: bool, legacy_patterns: bool = False) -> None:
+        """Read the options that all devices have. Raises InvalidRequest.
+
+        ``prefixes`` is whether the server's configuration allows the option ``prefix``. ``legacy_patterns`` is for a
+        stored or declared device, which must keep working if RE2 rejects a pattern that an earlier release accepted.
+        """
         self.hash = Hasher(salt).hash
-        raw = options.flag("log_raw")
+        filter_errors: list[RegexError] = []
+        exclude_errors: list[RegexError] = []
+        on_filter_error = filter_errors.append if legacy_patterns else None
+        on_exclude_error = exclude_errors.append if legacy_patterns else None
+        self._filter = condition(text, on_legacy_pattern=on_filter_error) if (text := options.text("filter")) else None
+        self._exclusions = exclusions(text, on_exclude_error) if (text := options.text("exclude")) else ()
+        self.warnings = [
+            *(f"filter: {error}; until it is rewritten, more entries are logged, and log_raw is off"
+              for error in filter_errors),
+            *(f"exclude: {error}; until it is rewritten, its fields are omitted from more entries"
+              for error in exclude_errors),
+        ]  # fmt: skip
+        """Regular expressions that the operator has to rewrite, and the consequences."""
+        # The filter may have kept secrets away from a device that logs them in plaintext.
+        raw = options.flag("log_raw") and not filter_errors
         self._hash: Hash = clear if raw else self.hash
         self._accessor: Hash = self._hash if options.flag("hmac_accessor", True) else clear
         self._elide = options.flag("elide_list_responses")
@@ -80,8 +99,6 @@ class Formatter:
         if style.lower() not in ("json", "jsonx"):
             raise InvalidRequest(f'unknown format type "{style[:64]}"; use json or jsonx')
         self.is_xml = style.lower() == "jsonx"
-        self._filter = condition(text) if (text := options.text("filter")) else None
-        self._exclusions = exclusions(text) if (text := options.text("exclude")) else ()
         self._is_plain = self._filter is None and not self._exclusions and not prefix and not self.is_xml
         self._frames: dict[tuple[int, int, tuple[int, str] | None, str], Frame] = {}
         self._answers: dict[bytes, bytes] = {}

@@ -1,21 +1,25 @@
 """Templates for addresses of this machine, such as ``{{ GetPrivateIP }}``, in the language of go-sockaddr.
 
-A template is a chain of functions. The first returns addresses, the next ones select some of them, and the last one
+Each action is one pipeline. Its first function returns addresses, the next ones filter or sort them, and the last one
 converts them to text. Only the network interfaces of this machine are examined.
 """
 
 from __future__ import annotations
 
-import re
+import logging
 import socket
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
+from functools import lru_cache
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-_TEMPLATE: Final = re.compile(r"(?:\s*\{\{-\s|\{\{)(.*?)(?:\s-\}\}\s*|\}\})", re.DOTALL)
-_TOKEN: Final = re.compile(r'\s*(?:"((?:[^"\\]|\\.)*)"|`([^`]*)`|([+-]?\w+)|(\|))')
+from ...framework.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
+from ...framework.regex import Regex, RegexError, compile_legacy
+
+_log = logging.getLogger(__name__)
+
 _ROUTES: Final = Path("/proc/net/route")
 
 
@@ -32,22 +36,26 @@ Places: TypeAlias = Sequence[Place]
 
 
 def render(text: str, places: Places | None = None) -> str:
-    """Replace the templates in ``text``; one without a result stays. ``places``: by default, this machine's."""
-    if "{{" in _TEMPLATE.sub("", text):
-        raise ValueError("a template has no end: }} is missing")
-    there = _interfaces() if places is None else places
+    """Replace each action in ``text`` with its address. Raises ValueError.
 
-    def result(template: re.Match[str]) -> str:
-        value = _evaluate(template[1], there)
+    An action that finds no address is left as it is. ``places`` defaults to the addresses of this machine.
+    """
+    body = _parse(text)
+    addresses = _interfaces() if places is None else places
+    rendered = ""
+    for node in body:
+        if isinstance(node, nodes.Text):
+            rendered += node.text
+            continue
+        value = _evaluate(node, addresses)
         if not isinstance(value, str):
-            raise ValueError(f'{template[0].strip()} gives no text: let it end with | attr "address"')
+            raise ValueError(f'{node.source} gives no text: let it end with | attr "address"')
         if " " in value:
-            raise ValueError(f"{template[0].strip()} gives {value}: choose one of them")
-        if ":" in value and not text[: template.start()].endswith("["):
-            return f"[{value}]"  # an IPv6 address, before a port or in a URL
-        return value or template[0]
-
-    return _TEMPLATE.sub(result, text)
+            raise ValueError(f"{node.source} gives {value}: choose one of them")
+        if ":" in value and not rendered.endswith("["):
+            value = f"[{value}]"  # an IPv6 address needs brackets before a port and in a URL
+        rendered += value or node.source
+    return rendered
 
 
 def _interfaces() -> list[Place]:
@@ -82,60 +90,89 @@ def _default_interface() -> str:
     return min(((int(row[6]), row[0]) for row in rows if row[1] == row[7] == "00000000"), default=(0, ""))[1]
 
 
-# The language
+# Evaluation
 
 
-def _evaluate(source: str, places: Places, name: str = "") -> Places | str:
-    """The value of a chain: addresses or text. ``name`` stands for NAME in it. Raises ValueError."""
+def _parse(text: str) -> list[nodes.Text | nodes.Action]:
+    """Parse a template that consists only of text and pipelines. Raises ValueError."""
+    try:
+        tree = parse(text, legacy_syntax=True)
+    except TemplateSyntaxError as error:
+        is_after_pipe = error.problem is SyntaxProblem.MISSING_COMMAND_AFTER_PIPE
+        if (is_after_pipe or error.problem is SyntaxProblem.MISSING_COMMAND) and not error.excerpt:
+            raise _unknown_function("", is_first=not is_after_pipe) from None
+        raise _not_a_pipeline(text) from None
+    body = [node for node in tree.nodes if isinstance(node, nodes.Text | nodes.Action)]
+    if tree.definitions or len(body) != len(tree.nodes):
+        raise _not_a_pipeline(text)
+    if any(isinstance(node, nodes.Text) and "{{" in node.text for node in body):
+        raise ValueError("a template has no end: }} is missing")
+    return body
+
+
+def _evaluate(action: nodes.Action, places: Places, interface_name: str = "") -> Places | str:
+    """Return the addresses or the text that a pipeline produces. Raises ValueError.
+
+    ``interface_name`` replaces NAME in the arguments.
+    """
+    if action.pipeline.variables:
+        raise _not_a_pipeline(action.source)
     value: Places | str = places
-    for number, (function, arguments) in enumerate(_chain(source)):
-        table = _STEPS if number else _SOURCES
-        if function not in table:
-            known = ", ".join(table)
-            raise ValueError(f"{function[:64]!r} is no function to {'go on' if number else 'begin'} with: {known}")
-        wanted, work = table[function]
-        if len(arguments) != wanted:
-            raise ValueError(f"{function} takes {wanted} arguments")
+    for position, command in enumerate(action.pipeline.commands):
+        name, *arguments = (_operand_text(operand, action) for operand in command)
+        functions = _STEPS if position else _SOURCES
+        if name not in functions:
+            raise _unknown_function(name, is_first=not position)
+        parameter_count, function = functions[name]
+        if len(arguments) != parameter_count:
+            raise ValueError(f"{name} takes {parameter_count} arguments")
         if isinstance(value, str):
-            raise ValueError(f"{function} takes addresses, not text")
-        value = work(value, *(each.replace("NAME", name) for each in arguments))
+            raise ValueError(f"{name} takes addresses, not text")
+        value = function(value, *(argument.replace("NAME", interface_name) for argument in arguments))
     return value
 
 
-def _chain(source: str) -> Iterator[tuple[str, list[str]]]:
-    """Each function with its arguments."""
-    words: list[str] = []
-    at, end = 0, len(source.rstrip())
-    while at < end:
-        token = _TOKEN.match(source, at)
-        if token is None or (token[4] and not words):
-            raise ValueError(f"{source.strip()[:128]!r} is no chain of functions")
-        at = token.end()
-        if token[4]:
-            yield words[0], words[1:]
-            words = []
-        else:
-            words.append(re.sub(r"\\(.)", r"\1", token[1]) if token[1] is not None else token[2] or token[3] or "")
-    yield (words or [""])[0], words[1:]
+def _operand_text(operand: nodes.Expression, action: nodes.Action) -> str:
+    """Return an operand as a string. Quotes are optional, as in ``GetInterfaceIP eth0``."""
+    match operand:
+        case nodes.Literal(value=str(text)) | nodes.Literal(source=text) | nodes.Function(name=text):
+            return text
+    raise _not_a_pipeline(action.source)
 
 
-def _short(source: str) -> Callable[..., Places | str]:
-    return lambda places, name="": _evaluate(source, places, name)
+def _not_a_pipeline(source: str) -> ValueError:
+    return ValueError(f"{source.strip()[:128]!r} is no chain of functions")
+
+
+def _unknown_function(name: str, *, is_first: bool) -> ValueError:
+    known_names = ", ".join(_SOURCES if is_first else _STEPS)
+    return ValueError(f"{name[:64]!r} is no function to {'begin' if is_first else 'go on'} with: {known_names}")
+
+
+def _shorthand(pipeline: str) -> Callable[..., Places | str]:
+    """Define a function in terms of other functions. Its optional argument replaces NAME in ``pipeline``."""
+
+    def evaluate(places: Places, interface_name: str = "") -> Places | str:
+        (action,) = _parse(f"{{{{ {pipeline} }}}}")
+        assert isinstance(action, nodes.Action)
+        return _evaluate(action, places, interface_name)
+
+    return evaluate
 
 
 _USABLE = 'GetAllInterfaces | include "flags" "forwardable"'
 _FIRST = f'{_USABLE} | include "flags" "up" | sort "default,type,size"'
 _SOURCES: Final[dict[str, tuple[int, Callable[..., Places | str]]]] = {
-    "GetPrivateIP": (0, _short('GetPrivateInterfaces | attr "address"')),
-    "GetPublicIP": (0, _short('GetPublicInterfaces | attr "address"')),
-    "GetInterfaceIP": (1, _short(f'{_USABLE} | include "name" "^(NAME)$" | sort "type,size" | attr "address"')),
-    "GetPrivateIPs": (0, _short(f'{_USABLE} | include "rfc" "6890" | sort "type,size" | join "address" " "')),
-    "GetPublicIPs": (0, _short(f'{_USABLE} | exclude "rfc" "6890" | sort "type,size" | join "address" " "')),
+    "GetPrivateIP": (0, _shorthand('GetPrivateInterfaces | attr "address"')),
+    "GetPublicIP": (0, _shorthand('GetPublicInterfaces | attr "address"')),
+    "GetInterfaceIP": (1, _shorthand(f'{_USABLE} | include "name" "^(NAME)$" | sort "type,size" | attr "address"')),
+    "GetPrivateIPs": (0, _shorthand(f'{_USABLE} | include "rfc" "6890" | sort "type,size" | join "address" " "')),
+    "GetPublicIPs": (0, _shorthand(f'{_USABLE} | exclude "rfc" "6890" | sort "type,size" | join "address" " "')),
     "GetInterfaceIPs": (
-        1, _short('GetAllInterfaces | include "name" "^(NAME)$" | sort "type,size" | join "address" " "'),
+        1, _shorthand('GetAllInterfaces | include "name" "^(NAME)$" | sort "type,size" | join "address" " "'),
     ),
-    "GetPrivateInterfaces": (0, _short(f'{_FIRST} | include "rfc" "6890"')),
-    "GetPublicInterfaces": (0, _short(f'{_FIRST} | exclude "rfc" "6890"')),
+    "GetPrivateInterfaces": (0, _shorthand(f'{_FIRST} | include "rfc" "6890"')),
+    "GetPublicInterfaces": (0, _shorthand(f'{_FIRST} | exclude "rfc" "6890"')),
     "GetDefaultInterfaces": (0, lambda places: [place for place in places if place.default]),
     "GetAllInterfaces": (0, lambda places: places),
 }  # fmt: skip
@@ -184,9 +221,9 @@ def _matches(place: Place, by: str, wanted: str) -> bool:
     try:
         match by:
             case "address":
-                return re.search(wanted, str(place.ip)) is not None
+                return _compile_matcher(wanted)(str(place.ip))
             case "name":
-                return re.search(wanted, place.name) is not None
+                return _compile_matcher(wanted)(place.name)
             case "network":
                 return _within(place.ip.ip, [ip_network(each, strict=False) for each in several])
             case "rfc" | "rfcs":
@@ -197,9 +234,25 @@ def _matches(place: Place, by: str, wanted: str) -> bool:
                 return any(place.ip.version in _TYPES[each] for each in several)
             case "flag" | "flags":
                 return _has(place, several)
-    except (KeyError, re.error, ValueError):
+    except (KeyError, ValueError):
         raise ValueError(f"{wanted[:64]!r} is nothing to choose by {by}") from None
     raise ValueError(f"there is nothing to choose by {by[:64]!r}")
+
+
+@lru_cache(maxsize=32)  # so that the warning is not repeated for every address
+def _compile_matcher(pattern: str) -> Callable[[str], bool]:
+    """Return a function that tests whether a regular expression matches a string. Raises RegexError."""
+    try:
+        return Regex(pattern).matches
+    except RegexError as error:
+        # Earlier releases accepted Python's syntax. Rejecting such a pattern would keep an upgraded server from
+        # starting, and ignoring it could make the server listen on the wrong network. So it keeps its meaning. That is
+        # safe here, because both the pattern and the interface names come from the operator.
+        legacy_pattern = compile_legacy(pattern)
+        if legacy_pattern is None:
+            raise
+        _log.warning("rewrite the regular expression %r in an address template: %s", pattern[:64], error)
+        return lambda text: legacy_pattern.search(text) is not None
 
 
 def _has(place: Place, flags: Sequence[str]) -> bool:

@@ -41,7 +41,7 @@ class Selection:
             raise InvalidRequest(f"namespaces has more than {_MOST_NAMESPACES} patterns; use *")
         self._types = types
         self._namespaces = [f"{own}{each}".strip("/") for each in ("", *namespaces)]
-        self._test = condition(filter, _SELECTORS, patterns=False) if filter else None
+        self._test = condition(filter, _SELECTORS, untrusted=True) if filter else None
 
     def fits(self, event: Event) -> bool:
         return (

@@ -104,7 +104,7 @@ def _check_audit(audit: AuditConfig, config: ServerConfig) -> None:
 
     with _named(audit.origin):
         options = Options(audit.options)
-        Formatter(options, b"", prefixes=config.allow_audit_log_prefixing)
+        Formatter(options, b"", prefixes=config.allow_audit_log_prefixing, legacy_patterns=True)
         _found("audit", audit.type)(options)
 
 

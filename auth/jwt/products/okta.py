@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import urlsplit
@@ -10,6 +9,7 @@ from urllib.parse import urlsplit
 from ....framework import Field
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
+from ....framework.regex import Regex, RegexError
 from ....framework.server_files import ServerFiles
 from ....framework.wire import LINE
 from ...okta.api import ApiError, Refused
@@ -44,9 +44,11 @@ class Okta(Product):
             raise InvalidRequest("invalid provider_config: fetch_groups needs api_token")
         if given.fetch_groups and not (place.scheme == "https" and place.hostname):  # it gets the API token
             raise InvalidRequest("invalid provider_config: fetch_groups needs an org_url that begins with https://")
+        # A stored filter that RE2 rejects makes logins fail until it is rewritten. Keeping all groups would grant more
+        # policies, and dropping all of them would skip the deny rules and MFA requirements of groups.
         try:
-            self._counts = re.compile(given.groups_filter).search
-        except re.error as error:
+            self._groups_filter = Regex(given.groups_filter) if given.groups_filter else None
+        except RegexError as error:
             raise InvalidRequest(f"invalid provider_config: groups_filter: {error}") from None
         self._api = Api(self.client, f"https://{place.netloc}", given.api_token)
 
@@ -59,7 +61,9 @@ class Okta(Product):
             groups = await self._groups(claims, role)
         elif not (self.given.groups_filter and isinstance(groups, list)):
             return claims
-        return with_groups(claims, role, [each for each in groups if not isinstance(each, str) or self._counts(each)])
+        if self._groups_filter is not None:
+            groups = [group for group in groups if not isinstance(group, str) or self._groups_filter.matches(group)]
+        return with_groups(claims, role, groups)
 
     async def _groups(self, claims: Claims, role: Role) -> list[str]:
         """Return the names of all groups of the user. Raises InvalidRequest."""
