@@ -20,8 +20,7 @@ from .files import Destination, cause
 from .lifetimes import LOOK_SECONDS, Backoff, Elapsed
 from .saved import Saved
 from .sources import Key, Missing, Sources
-from .template import Template, TemplateError
-from .template.functions import UNSUPPORTED
+from .template import UNSUPPORTED_FUNCTIONS, Template, TemplateError
 
 _log = logging.getLogger("caveau.agent.template")
 
@@ -132,7 +131,8 @@ class _Rendering:
             template = Template(text, config.left_delimiter, config.right_delimiter, config.error_on_missing_key)
             denied = dict.fromkeys(config.function_denylist, "function_denylist forbids it")
             template.check(
-                {name: each for name, each in self._functions.items() if name not in denied}, UNSUPPORTED | denied
+                {name: each for name, each in self._functions.items() if name not in denied},
+                UNSUPPORTED_FUNCTIONS | denied,
             )
         except (OSError, UnicodeDecodeError) as error:
             raise ConfigError(f"{config.origin}: {config.source} cannot be read: {error}") from None

@@ -23,10 +23,7 @@ from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination
 from .lifetimes import Plan, is_temporary, plan, spread
 from .saved import Saved
-from .template import Struct, TemplateError, from_json
-from .template.functions import FUNCTIONS, Scratch
-from .template.go_functions import GO_FUNCTIONS
-from .template.sprig import SPRIG
+from .template import FUNCTIONS, Scratch, Struct, TemplateError, from_json
 
 _log = logging.getLogger("caveau.agent.template")
 
@@ -150,7 +147,7 @@ class Sources:
                 raise TemplateError(f"{path} is outside of sandbox_path")
             return get("file", path) if path else ""
 
-        scratch = Scratch().struct()
+        scratch = Scratch().as_struct()
         own: dict[str, Callable[..., Any]] = {
             "secret": secret,
             "secrets": secrets,
@@ -159,7 +156,7 @@ class Sources:
             "scratch": lambda: scratch,
             "writeToFile": _write,
         }
-        return GO_FUNCTIONS | FUNCTIONS | SPRIG | own
+        return FUNCTIONS | own
 
     def _restored(self, key: Key) -> _Entry | None:
         """The secret that the last agent had, if the lease can still be renewed."""
@@ -306,7 +303,7 @@ def _content(path: Path) -> str:
     try:
         return decoded(raw)
     except UnicodeDecodeError:
-        return raw.decode("utf-8-sig", "surrogateescape")
+        return raw.decode(errors="surrogateescape")
 
 
 def _write(path: str, user: str, group: str, perms: str, *more: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import re
 from typing import Any
 
@@ -13,11 +14,20 @@ _DOUBTFUL = re.compile(
     r"|[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?"
 )
 _EXPONENT = 1e21  # from this value on, integers are written with an exponent, as in Go
+_BINARY_TAG = "tag:yaml.org,2002:binary"
+_BINARY_LINE_LENGTH = 70  # as in Go's YAML library
 
 
 class _Dumper(yaml.SafeDumper):
     def ignore_aliases(self, data: Any) -> bool:
         return True
+
+    def choose_scalar_style(self) -> Any:
+        """Leave a single line of base64 without quotes, which PyYAML puts around every scalar that has a tag."""
+        event: Any = self.event
+        if event.tag == _BINARY_TAG and not event.style:
+            return ""
+        return super().choose_scalar_style()  # type: ignore[no-untyped-call]
 
 
 def _string(dumper: _Dumper, value: str) -> yaml.Node:
@@ -38,6 +48,15 @@ def _decimal(dumper: _Dumper, value: float) -> yaml.Node:
     return dumper.represent_scalar("tag:yaml.org,2002:float", written)
 
 
+def _represent_binary(dumper: _Dumper, data: bytes) -> yaml.Node:
+    encoded = base64.b64encode(data).decode()
+    if len(encoded) < _BINARY_LINE_LENGTH:
+        return dumper.represent_scalar(_BINARY_TAG, encoded)
+    lines = (encoded[start : start + _BINARY_LINE_LENGTH] for start in range(0, len(encoded), _BINARY_LINE_LENGTH))
+    return dumper.represent_scalar(_BINARY_TAG, "\n".join(lines) + "\n", style="|")
+
+
+_Dumper.add_representer(bytes, _represent_binary)
 _Dumper.add_representer(str, _string)
 _Dumper.add_multi_representer(float, _decimal)  # only subclasses of float, which means values.Decimal
 

@@ -1,262 +1,279 @@
-"""Renders parsed templates."""
+"""Renders the syntax tree of a template."""
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from .errors import TemplateError
-from .formatting import text
-from .parser import (
-    Access,
-    Block,
-    Call,
-    Dot,
-    Expression,
-    Function,
-    Jump,
-    Literal,
-    Nodes,
-    Output,
-    Pipeline,
-    Text,
-    Variable,
-    parse,
-)
-from .values import Struct, is_true, type_name
+from ...framework.gotemplate import TemplateError, nodes, parse
+from .formatting import format_value
+from .go_strings import normalize
+from .values import Struct, is_true, sorted_keys, type_name
 
-Functions = Mapping[str, Callable[..., Any]]
-_LAZY = ("and", "or", "executeTemplate")
-_KINDS: dict[str, tuple[type, ...]] = {
+_SPECIAL_FORMS = ("and", "or", "executeTemplate")
+"""Functions that the evaluator implements, because they short-circuit or need the named templates."""
+_TYPES_BY_ANNOTATION: dict[str, tuple[type, ...]] = {
     "str": (str,), "int": (int,), "float": (float, int), "dict": (dict,), "list": (list,), "bool": (bool,),
 }  # fmt: skip
 
 
 class Template:
-    """A parsed template. With ``strict``, a missing key in a map is an error, and not ``<no value>``."""
+    """A parsed template. With ``strict``, a missing map key is an error instead of ``<no value>``."""
 
-    def __init__(self, source: str, left: str = "", right: str = "", strict: bool = False) -> None:
-        self._parsed = parse(source, left or "{{", right or "}}")
+    def __init__(self, source: str, left_delimiter: str = "", right_delimiter: str = "", strict: bool = False) -> None:
+        self._tree = parse(source, left_delimiter or "{{", right_delimiter or "}}")
         self._strict = strict
 
-    def check(self, functions: Functions, unsupported: Mapping[str, str]) -> None:
-        """Raise TemplateError if the template uses functions that do not exist. ``unsupported`` has reasons."""
-        for name, line in self._parsed.functions.items():
-            if name not in functions and name not in _LAZY:
-                reason = unsupported.get(name)
-                raise TemplateError(f'function "{name[:64]}"{f": {reason}" if reason else " not defined"}', line)
+    def check(self, functions: Mapping[str, Callable[..., Any]], unsupported: Mapping[str, str]) -> None:
+        """Raise TemplateError if the template names a function that is not in ``functions``.
 
-    def render(self, functions: Functions) -> str:
-        """Return the text. Raises TemplateError, and whatever the functions raise."""
-        out: list[str] = []
+        ``unsupported`` maps function names to the reason that the error message gives.
+        """
+        for name, line in self._tree.function_lines.items():
+            if name not in functions and name not in _SPECIAL_FORMS:
+                reason = f": {unsupported[name]}" if name in unsupported else " not defined"
+                raise TemplateError(f'function "{name[:64]}"{reason}', line)
+
+    def render(self, functions: Mapping[str, Callable[..., Any]]) -> str:
+        """Render the template. Raises TemplateError, and the I/O errors of functions that read secrets or files.
+
+        Bytes that are not UTF-8 are surrogate escapes in the result.
+        """
+        evaluator = _Evaluator(self._tree.definitions, functions, self._strict)
         try:
-            _Run(self._parsed.templates, functions, self._strict, out).block(self._parsed.nodes, None)
+            return evaluator.render(self._tree.nodes, None)
         except RecursionError:
             raise TemplateError("templates call each other without an end") from None
-        return "".join(out)
 
 
-class _Run:
-    """``variables`` is a stack of names and values. A block removes its own when it ends."""
+class _Variables:
+    """The variables in scope. A declaration shadows earlier ones until its block ends. Lookups take constant time."""
 
-    def __init__(self, templates: Mapping[str, Nodes], functions: Functions, strict: bool, out: list[str]) -> None:
-        self.templates = templates
-        self.functions = functions
-        self.strict = strict
-        self.out = out
-        self.variables: list[list[Any]] = []
-        self.line = 0
+    def __init__(self, root: Any) -> None:
+        self.values: dict[str, list[Any]] = {"$": [root]}  # for each name, the innermost declaration is last
+        self._declared_names: list[str] = []
 
-    def error(self, message: str) -> TemplateError:
-        return TemplateError(message, self.line)
+    def declare(self, name: str, value: Any) -> None:
+        self.values.setdefault(name, []).append(value)
+        self._declared_names.append(name)
 
-    def block(self, nodes: Nodes, dot: Any) -> str:
-        """Render nodes. Returns ``break`` or ``continue`` if one of them was reached."""
-        before = len(self.variables)
-        try:
-            for node in nodes:
-                match node:
-                    case Text():
-                        self.out.append(node.text)
-                    case Output():
-                        value = self.pipeline(node.pipeline, dot)
-                        if not node.pipeline.variables:
-                            self.out.append("<no value>" if value is None else text(value))
-                    case Block():
-                        if jump := self.control(node, dot):
-                            return jump
-                    case Call():
-                        self.line = node.line
-                        value = self.pipeline(node.pipeline, dot) if node.pipeline else None
-                        self.call_template(node.name, value)
-                    case Jump():
-                        return node.kind
-            return ""
-        finally:
-            del self.variables[before:]
+    def mark(self) -> int:
+        """Return a position to pass to ``pop_to`` at the end of a block."""
+        return len(self._declared_names)
 
-    def control(self, node: Block, dot: Any) -> str:
-        before = len(self.variables)
-        try:
-            if node.kind == "range":
-                return self.range(node, dot)
-            value = self.pipeline(node.pipeline, dot)
-            if is_true(value):
-                return self.block(node.body, value if node.kind == "with" else dot)
-            return self.block(node.otherwise, dot)
-        finally:
-            del self.variables[before:]
+    def pop_to(self, mark: int) -> None:
+        """Remove the variables that were declared after ``mark``."""
+        while len(self._declared_names) > mark:
+            self.values[self._declared_names.pop()].pop()
 
-    def range(self, node: Block, dot: Any) -> str:
-        names = node.pipeline.variables
-        value = self.pipeline(node.pipeline._replace(variables=()), dot)
-        pairs: Iterable[tuple[Any, Any]]
-        if isinstance(value, dict):
-            pairs = [(key, value[key]) for key in sorted(value)]
-        elif isinstance(value, list | range):
-            pairs = list(enumerate(value))
-        elif type(value) is int:
-            pairs = [(number, number) for number in range(value)]
-        elif value is None:
-            pairs = []
-        else:
-            raise self.error(f"range cannot iterate over a {type_name(value)}")
-        for key, item in pairs:
-            before = len(self.variables)
-            bound = (item,) if len(names) == 1 else (key, item)
-            if node.pipeline.assigns:
-                for name, each in zip(names, bound, strict=False):
-                    self.assign(name, each)
-            else:
-                self.variables += [[name, each] for name, each in zip(names, bound, strict=False)]
-            jump = self.block(node.body, item)
-            del self.variables[before:]
-            if jump == "break":
+
+class _Evaluator:
+    """The state of rendering one template. Each call of a named template gets an evaluator of its own."""
+
+    def __init__(
+        self, definitions: Mapping[str, nodes.Nodes], functions: Mapping[str, Callable[..., Any]], strict: bool
+    ) -> None:
+        self._definitions, self._functions, self._strict = definitions, functions, strict
+        self._output: list[str] = []
+        self._variables = _Variables(None)
+        self._line = 0
+
+    def render(self, body: nodes.Nodes, dot: Any) -> str:
+        """Render ``body`` with ``dot`` as the value of both ``.`` and ``$``."""
+        self._variables = _Variables(dot)
+        self._render_nodes(body, dot)
+        return normalize("".join(self._output))
+
+    def _error(self, message: str) -> TemplateError:
+        return TemplateError(message, self._line)
+
+    # Statements. They return "break" or "continue" if they reached one that a surrounding range must handle.
+
+    def _render_nodes(self, body: nodes.Nodes, dot: Any) -> str:
+        for node in body:
+            match node:
+                case nodes.Text():
+                    self._output.append(node.text)
+                case nodes.Action():
+                    value = self._evaluate_pipeline(node.pipeline, dot)
+                    if not node.pipeline.variables:
+                        self._output.append("<no value>" if value is None else format_value(value))
+                case nodes.Branch():
+                    mark = self._variables.mark()
+                    render_branch = self._render_range if node.keyword == "range" else self._render_conditional
+                    loop_control = render_branch(node, dot)
+                    self._variables.pop_to(mark)
+                    if loop_control:
+                        return loop_control
+                case nodes.TemplateCall():
+                    self._line = node.line
+                    argument = self._evaluate_pipeline(node.pipeline, dot) if node.pipeline else None
+                    self._output.append(self._render_definition(node.name, argument))
+                case nodes.LoopControl():
+                    return node.keyword
+        return ""
+
+    def _render_conditional(self, branch: nodes.Branch, dot: Any) -> str:
+        """Render ``if`` or ``with``."""
+        value = self._evaluate_pipeline(branch.pipeline, dot)
+        if is_true(value):
+            return self._render_nodes(branch.body, value if branch.keyword == "with" else dot)
+        return self._render_nodes(branch.else_body, dot)
+
+    def _render_range(self, branch: nodes.Branch, dot: Any) -> str:
+        """Render the body for each element, or the ``else`` part if there are none."""
+        pipeline = branch.pipeline
+        is_empty, mark = True, self._variables.mark()
+        for key, element in self._iterate(self._evaluate_commands(pipeline, dot)):
+            is_empty = False
+            self._bind(pipeline, (element,) if len(pipeline.variables) == 1 else (key, element))
+            loop_control = self._render_nodes(branch.body, element)
+            self._variables.pop_to(mark)
+            if loop_control == "break":
                 break
-        return "" if pairs else self.block(node.otherwise, dot)
+        return self._render_nodes(branch.else_body, dot) if is_empty else ""
 
-    def call_template(self, name: str, dot: Any) -> None:
-        if name not in self.templates:
-            raise self.error(f'template "{name[:64]}" not defined')
-        outer, self.variables = self.variables, [["$", dot]]
-        try:
-            self.block(self.templates[name], dot)
-        finally:
-            self.variables = outer
+    def _iterate(self, value: Any) -> Iterable[tuple[Any, Any]]:
+        """Return the keys and elements for ``range``. A map is copied first, because the body may modify it."""
+        if isinstance(value, dict):
+            return [(key, value[key]) for key in sorted_keys(value)]
+        if isinstance(value, list | range):
+            return enumerate(value)
+        if type(value) is int:
+            return enumerate(range(value))
+        if value is None:
+            return ()
+        raise self._error(f"range cannot iterate over a {type_name(value)}")
 
-    def assign(self, name: str, value: Any) -> None:
-        for variable in reversed(self.variables):
-            if variable[0] == name:
-                variable[1] = value
-                return
-        raise self.error(f"undefined variable {name[:64]}")
+    def _render_definition(self, name: str, dot: Any) -> str:
+        """Render a named template, which cannot see the caller's variables."""
+        if name not in self._definitions:
+            raise self._error(f'template "{name[:64]}" not defined')
+        return _Evaluator(self._definitions, self._functions, self._strict).render(self._definitions[name], dot)
 
-    def pipeline(self, pipeline: Pipeline, dot: Any) -> Any:
-        self.line = pipeline.line
-        piped: tuple[Any, ...] = ()
-        for command in pipeline.commands:
-            piped = (self.command(command, dot, piped),)
-        for name in pipeline.variables:
-            if pipeline.assigns:
-                self.assign(name, piped[0])
-            else:
-                self.variables.append([name, piped[0]])
-        return piped[0]
+    # Expressions
 
-    def command(self, command: tuple[Expression, ...], dot: Any, piped: tuple[Any, ...]) -> Any:
-        first, rest = command[0], command[1:]
-        if isinstance(first, Function):
-            if first.name in _LAZY:
-                return self.lazy(first.name, rest, dot, piped)
-            return self.call(
-                first.name, self.functions[first.name], [self.value(each, dot) for each in rest] + [*piped]
-            )
-        value = self.value(first, dot)
-        if callable(value) and isinstance(first, Access):
-            return self.call(first.name, value, [self.value(each, dot) for each in rest] + [*piped])
-        if rest or piped:
-            raise self.error("an argument is given to something that is not a function")
-        if isinstance(first, Literal) and value is None:
-            raise self.error("nil is not a command")
+    def _evaluate_pipeline(self, pipeline: nodes.Pipeline, dot: Any) -> Any:
+        """Return the value of a pipeline, and store it in the pipeline's variables."""
+        value = self._evaluate_commands(pipeline, dot)
+        self._bind(pipeline, (value, value))
         return value
 
-    def lazy(self, name: str, rest: tuple[Expression, ...], dot: Any, piped: tuple[Any, ...]) -> Any:
-        """Functions that evaluate their arguments only as far as needed, or need the templates."""
-        if name == "executeTemplate":
-            if not (rest or piped):
-                raise self.error("executeTemplate needs a name")
-            which, *given = [self.value(each, dot) for each in rest] + [*piped]
-            outer, self.out = self.out, []
-            try:
-                self.call_template(str(which), given[0] if given else None)
-                return "".join(self.out)
-            finally:
-                self.out = outer
+    def _bind(self, pipeline: nodes.Pipeline, values: tuple[Any, ...]) -> None:
+        """Declare or assign the variables of a pipeline, of which there are at most two."""
+        for name, value in zip(pipeline.variables, values, strict=False):
+            if pipeline.is_assignment:
+                self._declarations(name)[-1] = value
+            else:
+                self._variables.declare(name, value)
+
+    def _declarations(self, name: str) -> list[Any]:
+        """Return the values of a variable's declarations, with the innermost last."""
+        if values := self._variables.values.get(name):
+            return values
+        raise self._error(f"undefined variable {name[:64]}")
+
+    def _evaluate_commands(self, pipeline: nodes.Pipeline, dot: Any) -> Any:
+        self._line = pipeline.line
+        piped: list[Any] = []
+        for command in pipeline.commands:
+            piped = [self._evaluate_command(command, dot, piped)]
+        return piped[0]
+
+    def _evaluate_command(self, command: nodes.Command, dot: Any, piped: list[Any]) -> Any:
+        """Evaluate one command. ``piped`` holds the previous command's value, if any, which is the last argument."""
+        first, operands = command[0], command[1:]
+        if isinstance(first, nodes.Function):
+            if first.name in ("and", "or"):
+                return self._short_circuit(first.name, operands, dot, piped)
+            arguments = [self._evaluate(operand, dot) for operand in operands] + piped
+            if first.name != "executeTemplate":
+                return self._call(first.name, self._functions[first.name], arguments)
+            if not arguments:
+                raise self._error("executeTemplate needs a name")
+            return self._render_definition(str(arguments[0]), arguments[1] if len(arguments) > 1 else None)
+        value = self._evaluate(first, dot)
+        if callable(value) and isinstance(first, nodes.FieldChain):  # a method, such as scratch.Get
+            return self._call(first.names[-1], value, [self._evaluate(operand, dot) for operand in operands] + piped)
+        if operands or piped:
+            raise self._error("an argument is given to something that is not a function")
+        if isinstance(first, nodes.Literal) and value is None:
+            raise self._error("nil is not a command")
+        return value
+
+    def _short_circuit(self, name: str, operands: nodes.Command, dot: Any, piped: list[Any]) -> Any:
+        """Evaluate ``and`` or ``or``: return the first argument that decides the result, or else the last one."""
+        if not (operands or piped):
+            raise self._error(f"{name} needs an argument")
         value = None
-        if not (rest or piped):
-            raise self.error(f"{name} needs an argument")
-        for each in rest:
-            value = self.value(each, dot)
+        for operand in operands:
+            value = self._evaluate(operand, dot)
             if is_true(value) == (name == "or"):
                 return value
         return piped[0] if piped else value
 
-    def value(self, expression: Expression, dot: Any) -> Any:
+    def _evaluate(self, expression: nodes.Expression, dot: Any) -> Any:
         match expression:
-            case Literal():
+            case nodes.Literal():
                 return expression.value
-            case Dot():
+            case nodes.Dot():
                 return dot
-            case Variable():
-                for name, value in reversed(self.variables):
-                    if name == expression.name:
-                        return value
-                if expression.name == "$":
-                    return None
-                raise self.error(f"undefined variable {expression.name[:64]}")
-            case Function():
-                return self.call(expression.name, self.functions[expression.name], [])
-            case Access():
-                return self.access(self.value(expression.target, dot), expression)
-            case Pipeline():
-                return self.pipeline(expression, dot)
+            case nodes.Variable():
+                return self._declarations(expression.name)[-1]
+            case nodes.Function():
+                return self._evaluate_command((expression,), dot, [])
+            case nodes.FieldChain():
+                value = self._evaluate(expression.target, dot)
+                for position, name in enumerate(expression.names):
+                    value = self._read_field(value, name, is_nested=position > 0)
+                return value
+            case nodes.Pipeline():
+                return self._evaluate_pipeline(expression, dot)
 
-    def access(self, value: Any, expression: Access) -> Any:
-        name = expression.name
+    def _read_field(self, value: Any, name: str, *, is_nested: bool) -> Any:
+        """Return a map entry or a struct field. ``is_nested`` is true if ``value`` came from another field."""
         if isinstance(value, dict):
-            if name in value or not self.strict:
+            if name in value or not self._strict:
                 return value.get(name)
-            raise self.error(f'map has no entry for key "{name[:64]}"')
-        if isinstance(value, Struct):
-            if name in value.fields:
-                return value.fields[name]
-            raise self.error(f"a {value.name} has no field {name[:64]}")
-        if value is None:
-            if self.strict or isinstance(expression.target, Access):
-                raise self.error(f"there is nothing of which .{name[:64]} could be read")
-            return None
-        raise self.error(f"a {type_name(value)} has no field {name[:64]}")
+            raise self._error(f'map has no entry for key "{name[:64]}"')
+        if isinstance(value, Struct) and name in value.fields:
+            return value.fields[name]
+        if value is not None:
+            raise self._error(f"a {type_name(value)} has no field {name[:64]}")
+        if self._strict or is_nested:
+            raise self._error(f"there is nothing of which .{name[:64]} could be read")
+        return None
 
-    def call(self, name: str, function: Callable[..., Any], arguments: list[Any]) -> Any:
-        """Call a function after checking the number and types of its arguments, as its annotations say."""
-        code: Any = getattr(function, "__func__", function)
-        low = high = code.__code__.co_argcount - (function is not code)
-        low -= len(code.__defaults__ or ())
-        variadic = bool(code.__code__.co_flags & 0x04)
-        if not low <= len(arguments) or (len(arguments) > high and not variadic):
-            raise self.error(
-                f"{name} takes {low if low == high else f'{low} to {high}'} arguments, not {len(arguments)}"
-            )
-        kinds = [kind for key, kind in code.__annotations__.items() if key != "return"] or [""]
-        for position, argument in enumerate(arguments):
-            kind = kinds[min(position, len(kinds) - 1)].partition("[")[0]
-            expected = _KINDS.get(kind)
-            if expected and (not isinstance(argument, expected) or (isinstance(argument, bool) and kind != "bool")):
-                raise self.error(f"{name} takes a {type_name(expected[0]())} here, not a {type_name(argument)}")
-        line = self.line
+    def _call(self, name: str, function: Callable[..., Any], arguments: list[Any]) -> Any:
+        """Call a template function. Errors name the function and the line, but never an argument's value."""
+        line = self._line
+        if problem := _argument_problem(function, arguments):
+            raise TemplateError(f"{name} {problem}", line)
         try:
-            return function(*arguments)
+            result = function(*arguments)
+            return normalize(result) if isinstance(result, str) else result
         except TemplateError as error:
             raise error if error.line else TemplateError(f"{name}: {error.message}", line) from None
-        except (ArithmeticError, LookupError, TypeError, ValueError):
+        except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError):
             raise TemplateError(f"{name} does not work with these arguments", line) from None
+
+
+def _argument_problem(function: Any, arguments: list[Any]) -> str:
+    """Check the number and types of arguments against a function's signature. Returns the problem, if there is one.
+
+    A function annotates either all of its parameters or none. The annotation of ``*args`` applies to each of them.
+    """
+    max_count = function.__code__.co_argcount - inspect.ismethod(function)
+    min_count = max_count - len(function.__defaults__ or ())
+    is_variadic = function.__code__.co_flags & inspect.CO_VARARGS
+    if len(arguments) < min_count or (len(arguments) > max_count and not is_variadic):
+        expected_count = min_count if min_count == max_count else f"{min_count} to {max_count}"
+        return f"takes {expected_count} arguments, not {len(arguments)}"
+    annotations = [annotation for name, annotation in function.__annotations__.items() if name != "return"] or [""]
+    for position, argument in enumerate(arguments):
+        annotation = annotations[min(position, len(annotations) - 1)].partition("[")[0]
+        types = _TYPES_BY_ANNOTATION.get(annotation)
+        if types and (not isinstance(argument, types) or (isinstance(argument, bool) and annotation != "bool")):
+            return f"takes a {type_name(types[0]())} here, not a {type_name(argument)}"
+    return ""

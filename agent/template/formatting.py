@@ -1,138 +1,144 @@
-"""Converts values to text like Go's package fmt."""
+"""Converts values to text like Go's ``fmt`` package."""
 
 from __future__ import annotations
 
-import json
+import math
 import re
+from decimal import Decimal
 from typing import Any
 
-from .values import Number, Struct
+from .go_strings import is_valid_utf8, to_bytes
+from .values import JsonNumber, Struct, sorted_keys
 
 _VERB = re.compile(r"%([-+# 0]*)([0-9]*|\*)(?:\.([0-9]*))?(?:\[([0-9]+)\])?(.)", re.DOTALL)
-_BASES = {"d": "d", "x": "x", "X": "X", "o": "o", "b": "b"}
-_GO_NAMES = {bool: "bool", str: "string", Number: "json.Number", int: "int", float: "float64",
-             dict: "map[string]interface {}", list: "[]interface {}"}  # fmt: skip
-_LONGEST = 1 << 16
-"""Maximum width and precision, in characters."""
+_MAX_WIDTH = 1 << 16  # characters; also limits the precision
+_GO_TYPE_NAMES = {
+    type(None): "<nil>", bool: "bool", str: "string", JsonNumber: "json.Number", int: "int", float: "float64",
+    dict: "map[string]interface {}", list: "[]interface {}",
+}  # fmt: skip
+_SHORT_ESCAPES = dict(zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True))
 
 
-def text(value: Any) -> str:
-    """Go's ``%v``: ``map[a:1 b:[x y]]``, ``<nil>``, ``1e+06``."""
+def format_value(value: Any) -> str:
+    """Format a value like ``%v``: ``map[a:1 b:[x y]]``, ``<nil>``, ``1e+06``."""
     if value is None:
         return "<nil>"
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
-        return decimal(value)
+        return _format_float(value)
     if isinstance(value, dict):
-        return "map[" + " ".join(f"{text(key)}:{text(value[key])}" for key in sorted(value)) + "]"
+        return "map[" + " ".join(f"{key}:{format_value(value[key])}" for key in sorted_keys(value)) + "]"
     if isinstance(value, list | range):
-        return "[" + " ".join(map(text, value)) + "]"
+        return "[" + " ".join(map(format_value, value)) + "]"
     if isinstance(value, Struct):
-        return "&{" + " ".join(map(text, value.fields.values())) + "}"
+        return "&{" + " ".join(map(format_value, value.fields.values())) + "}"
     return str(value)
 
 
-def decimal(value: float) -> str:
-    """The shortest notation of a number. It has an exponent if that is below -4 or above 5."""
-    written = repr(value)
-    if "n" in written:  # inf or nan
-        return {"inf": "+Inf", "-inf": "-Inf"}.get(written, "NaN")
-    sign, plain = ("-", written[1:]) if written[0] == "-" else ("", written)
-    mantissa, _, power = plain.partition("e")
-    whole, _, fraction = mantissa.partition(".")
-    digits = (whole + fraction).lstrip("0")
-    exponent = len(whole) - 1 + int(power or 0)
-    if whole == "0":
-        exponent = len(digits) - len(fraction) - 1 + int(power or 0)
-    digits = digits.rstrip("0")
-    if not digits:
-        return sign + "0"
-    if not -4 <= exponent <= 5:
-        rest = f".{digits[1:]}" if len(digits) > 1 else ""
-        return f"{sign}{digits[0]}{rest}e{exponent:+03d}"
-    if exponent < 0:
-        return f"{sign}0.{'0' * (-exponent - 1)}{digits}"
-    digits = digits.ljust(exponent + 1, "0")
-    return sign + digits[: exponent + 1] + (f".{digits[exponent + 1 :]}" if len(digits) > exponent + 1 else "")
+def _format_float(value: float) -> str:
+    """Return the shortest digits that identify a float, with an exponent if that is below -4 or above 5."""
+    if not math.isfinite(value):
+        return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"
+    shortest = Decimal(repr(value)).normalize()
+    if -4 <= shortest.adjusted() <= 5:
+        return format(shortest, "f")
+    mantissa, _, exponent = format(shortest, "e").partition("e")
+    return f"{mantissa}e{int(exponent):+03d}"
 
 
-def sprintf(format: str, values: list[Any]) -> str:
-    """Go's ``Sprintf``. As there, mistakes become part of the text: ``%!d(string=x)``."""
-    at, reordered = 0, False
+def quote(text: str, ascii_only: bool = False) -> str:
+    """Return a Go string literal, like ``%q``, or like ``%+q`` with ``ascii_only``."""
 
-    def verb(found: re.Match[str]) -> str:
-        nonlocal at, reordered
-        flags, width, precision, position, letter = found.groups()
-        if letter == "%":
+    def escape(rune: str) -> str:
+        if rune in _SHORT_ESCAPES:
+            return "\\" + _SHORT_ESCAPES[rune]
+        if rune.isprintable() and (rune.isascii() or not ascii_only):
+            return rune
+        if rune.isascii() or not is_valid_utf8(rune):
+            return "\\x" + to_bytes(rune).hex()
+        return f"\\u{ord(rune):04x}" if ord(rune) <= 0xFFFF else f"\\U{ord(rune):08x}"
+
+    return '"' + "".join(map(escape, text)) + '"'
+
+
+def sprintf(format_string: str, *values: Any) -> str:
+    """Format values like ``fmt.Sprintf``. As in Go, mistakes become part of the result: ``%!d(string=x)``."""
+    position, has_explicit_index = 0, False
+
+    def format_verb(match: re.Match[str]) -> str:
+        nonlocal position, has_explicit_index
+        flags, width, precision, index, verb = match.groups()
+        if verb == "%":
             return "%"
         if width == "*":
-            width = str(values[at]) if at < len(values) and type(values[at]) is int else ""
-            at += 1
-        if position:
-            at, reordered = int(position) - 1, True
-        if not 0 <= at < len(values):
-            return f"%!{letter}(BADINDEX)" if position else f"%!{letter}(MISSING)"
-        size = min(int(width or 0), _LONGEST)
-        places = None if precision is None else min(int(precision or 0), _LONGEST)
-        written = _formatted(values[at], letter, flags, places)
-        at += 1
-        if "-" in flags:
-            return written.ljust(size)
-        if "0" in flags and re.match(r"[+-]?[0-9]", written):
-            return written.zfill(size)
-        return written.rjust(size)
+            width = values[position] if position < len(values) and type(values[position]) is int else 0
+            position += 1
+        if index:
+            position, has_explicit_index = int(index) - 1, True
+        if not 0 <= position < len(values):
+            return f"%!{verb}(BADINDEX)" if index else f"%!{verb}(MISSING)"
+        max_digits = None if precision is None else min(int(precision or 0), _MAX_WIDTH)
+        text = _format_operand(values[position], verb, flags, max_digits)
+        position += 1
+        return _pad(text, min(int(width or 0), _MAX_WIDTH), flags)
 
-    written = _VERB.sub(verb, format)
-    if values[at:] and not reordered:
-        written += "%!(EXTRA " + ", ".join(f"{_go_name(each)}={text(each)}" for each in values[at:]) + ")"
-    return written
+    result = _VERB.sub(format_verb, format_string)
+    if values[position:] and not has_explicit_index:
+        unused = ", ".join(f"{_go_type_name(value)}={format_value(value)}" for value in values[position:])
+        result += f"%!(EXTRA {unused})"
+    return result
 
 
-def _go_name(value: Any) -> str:
-    return "<nil>" if value is None else _GO_NAMES.get(type(value), "interface {}")
+def _pad(text: str, width: int, flags: str) -> str:
+    if "-" in flags:
+        return text.ljust(width)
+    return text.zfill(width) if "0" in flags and re.match(r"[+-]?[0-9]", text) else text.rjust(width)
 
 
-def quoted(value: str) -> str:
-    """Go's ``%q``."""
-    written = json.dumps(value, ensure_ascii=False)
-    return re.sub(r"\\u00([01][0-9a-f])", r"\\x\1", written).replace("\x7f", "\\x7f")
+def _go_type_name(value: Any) -> str:
+    return _GO_TYPE_NAMES.get(type(value), "interface {}")
 
 
-def _formatted(value: Any, letter: str, flags: str, precision: int | None) -> str:
-    if letter == "v":
-        return quoted(value) if "#" in flags and isinstance(value, str) else text(value)
-    if letter == "T":
-        return _go_name(value)
-    if isinstance(value, list) and letter in "sdqxX":
-        return "[" + " ".join(_formatted(each, letter, flags, precision) for each in value) + "]"
-    if isinstance(value, dict) and letter in "sdq":
-        pairs = (
-            f"{_formatted(key, letter, flags, None)}:{_formatted(value[key], letter, flags, None)}" for key in value
-        )
-        return "map[" + " ".join(pairs) + "]"
-    if isinstance(value, str):
-        if letter == "s":
-            return value if precision is None else value[:precision]
-        if letter == "q":
-            return quoted(value)
-        if letter in "xX":
-            return value.encode().hex() if letter == "x" else value.encode().hex().upper()
-    elif isinstance(value, bool):
-        if letter == "t":
-            return text(value)
-    elif isinstance(value, int):
-        if letter in _BASES:
-            prefix = "0x" if "#" in flags and letter in "xX" else ""
-            sign = "+" if "+" in flags else " " if " " in flags else "-"
-            return prefix + format(value, sign + _BASES[letter])
-        if letter == "c":
-            return chr(value) if 0 <= value < 0x110000 else "\ufffd"
-        if letter == "q":
-            return f"'{chr(value)}'" if 0 <= value < 0x110000 else "'\ufffd'"
-    elif isinstance(value, float) and letter in "feEgGF":
-        sign = "+" if "+" in flags else "-"
-        if letter in "gG" and precision is None:
-            return decimal(value)
-        return format(value, f"{sign}.{6 if precision is None else precision}{letter}")
-    return f"%!{letter}({_go_name(value)}" + ("" if value is None else f"={text(value)}") + ")"
+def _format_operand(value: Any, verb: str, flags: str, precision: int | None) -> str:
+    """Format one value for one verb, without padding. Lists and maps apply the verb to their elements."""
+    match value:
+        case _ if verb == "v":
+            return quote(value) if "#" in flags and isinstance(value, str) else format_value(value)
+        case _ if verb == "T":
+            return _go_type_name(value)
+        case list() if verb in "sdqxX":
+            return "[" + " ".join(_format_operand(item, verb, flags, precision) for item in value) + "]"
+        case dict() if verb in "sdq":
+            entries = (":".join(_format_operand(part, verb, flags, None) for part in entry) for entry in value.items())
+            return "map[" + " ".join(entries) + "]"
+        case str() if verb in "sqxX":
+            return _format_string(value, verb, flags, precision)
+        case bool() if verb == "t":
+            return format_value(value)
+        case int() if verb in "dxXobcq" and not isinstance(value, bool):
+            return _format_integer(value, verb, flags)
+        case float() if verb in "gG" and precision is None:
+            return _format_float(value)
+        case float() if verb in "feEgGF":
+            return format(value, f"{'+' if '+' in flags else '-'}.{6 if precision is None else precision}{verb}")
+    return f"%!{verb}({_go_type_name(value)}" + ("" if value is None else f"={format_value(value)}") + ")"
+
+
+def _format_string(text: str, verb: str, flags: str, precision: int | None) -> str:
+    if verb == "s":
+        return text[:precision]
+    if verb == "q":
+        return quote(text, ascii_only="+" in flags)
+    data = to_bytes(text)[:precision]
+    digits = data.hex(" ") if " " in flags else data.hex()
+    return digits if verb == "x" else digits.upper()
+
+
+def _format_integer(number: int, verb: str, flags: str) -> str:
+    if verb in "cq":
+        rune = chr(number) if 0 <= number <= 0x10FFFF and not 0xD800 <= number <= 0xDFFF else "\ufffd"
+        return rune if verb == "c" else f"'{rune}'"
+    prefix = "0x" if "#" in flags and verb in "xX" else ""
+    sign = "+" if "+" in flags else " " if " " in flags else "-"
+    return prefix + format(number, sign + verb)

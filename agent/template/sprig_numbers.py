@@ -1,31 +1,89 @@
-"""Functions of the Sprig library for numbers: arithmetic with fractions, sequences, and random ones."""
+"""Sprig's functions for arithmetic and sequences. They convert their arguments, and treat invalid ones as 0."""
 
 from __future__ import annotations
 
-import secrets
+import math
+import operator
 from collections.abc import Callable
 from decimal import Decimal
 from functools import reduce
 from typing import Any
 
-from .errors import TemplateError
-from .sprig_more import to_float, until_step
+from ...framework.gotemplate import TemplateError
+from .values import MAX_GENERATED_LENGTH, FunctionTable
 
 
-def _with_fractions(work: Callable[[Decimal, Decimal], Decimal]) -> Callable[..., float]:
-    """Without the errors of binary numbers: 0.1 and 0.2 are 0.3."""
+def to_int(value: Any) -> int:
+    try:
+        return int(float(value))
+    except (TypeError, ValueError, OverflowError):
+        return 0
 
-    def function(first: Any, *others: Any) -> float:
+
+def to_float(value: Any) -> float:
+    try:
+        return float(value)
+    except (TypeError, ValueError):
+        return 0.0
+
+
+def parse_octal(value: Any) -> int:
+    try:
+        return int(str(value), 8)
+    except ValueError:
+        return 0
+
+
+def divide(dividend: Any, divisor: Any) -> int:
+    """Divide two integers, rounding towards zero."""
+    if not to_int(divisor):
+        raise TemplateError("division by zero")
+    return int(to_int(dividend) / to_int(divisor))
+
+
+def modulo(dividend: Any, divisor: Any) -> int:
+    """Return the remainder, which in Go has the sign of the dividend."""
+    return to_int(dividend) - to_int(divisor) * divide(dividend, divisor)
+
+
+def maximum(*numbers: Any) -> int:
+    return max(map(to_int, numbers))
+
+
+def round_half_up(value: Any, decimal_places: int) -> float:
+    scale = 10.0**decimal_places
+    return math.floor(to_float(value) * scale + 0.5) / scale
+
+
+def _decimal_arithmetic(operation: Callable[[Decimal, Decimal], Decimal]) -> Callable[..., float]:
+    """Wrap an operation so that it calculates in decimal, like Sprig: 0.1 plus 0.2 is exactly 0.3."""
+
+    def calculate(first: Any, *others: Any) -> float:
         try:
-            return float(reduce(work, (Decimal(str(to_float(each))) for each in (first, *others))))
+            return float(reduce(operation, (Decimal(str(to_float(value))) for value in (first, *others))))
         except ArithmeticError:
             raise TemplateError("division by zero") from None
 
-    return function
+    return calculate
+
+
+_add_floats = _decimal_arithmetic(operator.add)
+
+
+def until(stop: int) -> list[int]:
+    """Return the integers from 0 up to, but not including, ``stop``."""
+    return until_step(0, max(stop, 0), 1)
+
+
+def until_step(start: int, stop: int, step: int) -> list[int]:
+    """Return the integers from ``start`` up to, but not including, ``stop``."""
+    if not step or abs(stop - start) > MAX_GENERATED_LENGTH * abs(step):
+        raise TemplateError("the list would be too long")
+    return list(range(start, stop, step))
 
 
 def sequence(*bounds: int) -> str:
-    """The numbers from 1 to N, from FIRST to LAST, or with a STEP between them, with spaces."""
+    """Return numbers separated by spaces, like the ``seq`` command: ``LAST``, ``FIRST LAST`` or ``FIRST STEP LAST``."""
     match bounds:
         case ():
             return ""
@@ -41,28 +99,20 @@ def sequence(*bounds: int) -> str:
     return " ".join(map(str, until_step(first, last + (1 if step > 0 else -1), step)))
 
 
-def random_integer(low: int, high: int) -> int:
-    """``high`` is not one of the results."""
-    if high <= low:
-        raise TemplateError("the second number must be larger than the first")
-    return low + secrets.randbelow(high - low)
-
-
-def from_octal(value: Any) -> int:
-    try:
-        return int(str(value), 8)
-    except ValueError:
-        return 0
-
-
-_add = _with_fractions(lambda first, second: first + second)
-
-FUNCTIONS: dict[str, Callable[..., Any]] = {
-    "addf": _add, "add1f": lambda value: _add(value, 1),
-    "subf": _with_fractions(lambda first, second: first - second),
-    "mulf": _with_fractions(lambda first, second: first * second),
-    "divf": _with_fractions(lambda first, second: first / second),
-    "maxf": lambda *values: max(map(to_float, values)),
-    "minf": lambda *values: min(map(to_float, values)),
-    "randInt": random_integer, "seq": sequence, "toDecimal": from_octal,
+FUNCTIONS: FunctionTable = {
+    "int": to_int, "int64": to_int, "atoi": to_int, "float64": to_float, "toDecimal": parse_octal,
+    "add": lambda *numbers: sum(map(to_int, numbers)),
+    "add1": lambda number: to_int(number) + 1,
+    "sub": lambda left, right: to_int(left) - to_int(right),
+    "mul": lambda first, *others: math.prod(map(to_int, (first, *others))),
+    "div": divide, "mod": modulo, "max": maximum, "biggest": maximum,
+    "min": lambda *numbers: min(map(to_int, numbers)),
+    "addf": _add_floats, "add1f": lambda number: _add_floats(number, 1), "subf": _decimal_arithmetic(operator.sub),
+    "mulf": _decimal_arithmetic(operator.mul), "divf": _decimal_arithmetic(operator.truediv),
+    "maxf": lambda *numbers: max(map(to_float, numbers)),
+    "minf": lambda *numbers: min(map(to_float, numbers)),
+    "round": round_half_up,
+    "ceil": lambda number: float(math.ceil(to_float(number))),
+    "floor": lambda number: float(math.floor(to_float(number))),
+    "until": until, "untilStep": until_step, "seq": sequence,
 }  # fmt: skip

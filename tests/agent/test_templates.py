@@ -10,8 +10,7 @@ import pytest
 from caveau.agent.load import load
 from caveau.agent.run import client_of
 from caveau.agent.sources import Sources
-from caveau.agent.template import Template, TemplateError
-from caveau.agent.template.functions import UNSUPPORTED
+from caveau.agent.template import UNSUPPORTED_FUNCTIONS, Template, TemplateError
 from caveau.testing import Server
 from caveau.tests.agent.template_cases import CASES, SECRETS
 from caveau.tests.peers import bao_binary, clean_environment
@@ -63,7 +62,7 @@ def expected(sources: Sources, folder: Path) -> Path:
 def rendered(sources: Sources, text: str) -> str:
     template = Template(text)
     functions = sources.functions(set())
-    template.check(functions, UNSUPPORTED)
+    template.check(functions, UNSUPPORTED_FUNCTIONS)
     return template.render(functions)
 
 

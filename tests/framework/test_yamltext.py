@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.agent.template.functions import TemplateError, parse_yaml
+from caveau.agent.template import TemplateError
+from caveau.agent.template.serialization import parse_yaml
 from caveau.cli import dev_seed
 from caveau.cli.errors import CommandError
 from caveau.framework.yamltext import loads

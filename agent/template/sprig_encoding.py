@@ -1,0 +1,94 @@
+"""Sprig's functions for encodings, hashes and random values."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import secrets
+import string
+import uuid
+import zlib
+from collections.abc import Callable
+
+from ...framework.gotemplate import TemplateError
+from . import serialization
+from .consul_strings import sha256_hex
+from .go_strings import from_bytes, to_bytes
+from .values import MAX_GENERATED_LENGTH, FunctionTable
+
+_BCRYPT_COST = 10  # Go's default
+_PRINTABLE_ASCII = string.ascii_letters + string.digits + string.punctuation + " "
+
+
+def base32_encode(text: str) -> str:
+    return base64.b32encode(to_bytes(text)).decode()
+
+
+def base32_decode(encoded: str) -> str:
+    return from_bytes(base64.b32decode(encoded))
+
+
+def sha1_hex(text: str) -> str:
+    return hashlib.sha1(to_bytes(text), usedforsecurity=False).hexdigest()
+
+
+def sha512_hex(text: str) -> str:
+    return hashlib.sha512(to_bytes(text)).hexdigest()
+
+
+def adler32_decimal(text: str) -> str:
+    return str(zlib.adler32(to_bytes(text)))
+
+
+def bcrypt_hash(password: str) -> str:
+    import bcrypt  # few templates need it
+
+    try:
+        return bcrypt.hashpw(to_bytes(password), bcrypt.gensalt(_BCRYPT_COST, b"2a")).decode()
+    except ValueError:
+        raise TemplateError("the password is longer than 72 bytes") from None
+
+
+def htpasswd(username: str, password: str) -> str:
+    """Return a line for an htpasswd file, with a bcrypt hash."""
+    if ":" in username:
+        raise TemplateError("the name of a user has no colon")
+    return f"{username}:{bcrypt_hash(password)}"
+
+
+def _random_string_generator(alphabet: str) -> Callable[[int], str]:
+    def generate(length: int) -> str:
+        if not 0 <= length <= MAX_GENERATED_LENGTH:
+            raise TemplateError("the text would be too long")
+        return "".join(secrets.choice(alphabet) for _ in range(length))
+
+    return generate
+
+
+def random_integer(start: int, stop: int) -> int:
+    """Return a random integer from ``start`` up to, but not including, ``stop``."""
+    if stop <= start:
+        raise TemplateError("the second number must be larger than the first")
+    return start + secrets.randbelow(stop - start)
+
+
+def shuffle(text: str) -> str:
+    runes = list(text)
+    secrets.SystemRandom().shuffle(runes)
+    return "".join(runes)
+
+
+FUNCTIONS: FunctionTable = {
+    "b64enc": serialization.base64_encode, "b64dec": serialization.base64_decode,
+    "b32enc": base32_encode, "b32dec": base32_decode,
+    "toJson": serialization.to_json, "toPrettyJson": serialization.to_json_pretty,
+    "toRawJson": serialization.to_unescaped_json, "fromJson": serialization.parse_json,
+    "sha1sum": sha1_hex, "sha256sum": sha256_hex, "sha512sum": sha512_hex, "adler32sum": adler32_decimal,
+    "bcrypt": bcrypt_hash, "htpasswd": htpasswd,
+    "randAlpha": _random_string_generator(string.ascii_letters),
+    "randAlphaNum": _random_string_generator(string.ascii_letters + string.digits),
+    "randNumeric": _random_string_generator(string.digits),
+    "randAscii": _random_string_generator(_PRINTABLE_ASCII),
+    "randBytes": lambda count: base64.b64encode(secrets.token_bytes(count)).decode(),
+    "randInt": random_integer, "shuffle": shuffle, "uuidv4": lambda: str(uuid.uuid4()),
+}  # fmt: skip
