@@ -57,6 +57,14 @@ async def test_a_program_decides_about_the_token(server):
     assert (await decide(server, conditional))["policies"] == ("default", "dev", "ops")
 
 
+async def test_regex_replace_follows_go(server):
+    auth = await decide(server, r"pb.Auth{policies: [regex.replace(claims.sub, '([[:alpha:]]*)', r'of-\1')]}")
+    assert auth["policies"] == ("default", "of-ann")
+    for arguments in ("'(?=a)', 'x'", r"'a', r'\1'"):
+        with pytest.raises(InvalidRequest, match=r"no lookaround|unknown group"):
+            await decide(server, f"pb.Auth{{policies: [regex.replace(claims.sub, {arguments})]}}")
+
+
 async def test_a_renewal_obeys_the_lifetimes_of_the_program(server):
     lease = "lease_options: pb.LeaseOptions{TTL: 60000000000, MaxTTL: 100000000000, renewable: true}"
     token = (await decide(server, f"pb.Auth{{{lease}}}"))["client_token"]

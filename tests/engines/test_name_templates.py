@@ -32,6 +32,9 @@ NOW = 1_766_298_645.5  # 2025-12-21 06:30:45
         ('{{if eq .RoleName "Reports"}}r{{else}}o{{end}}-{{if .RoleName}}y{{end}}', "r-y"),
         ('{{ if (ne .RoleName "Reports") }}\n a\n{{ else if .DisplayName }}\n b{{ if "" }}c{{ end }}\n{{ end }}', "b"),
         ('{{`a"b`}}{{"\\"" }}', 'a"b"'),
+        ("{{truncate 010 .DisplayName}}-{{truncate 08 .DisplayName}}", "token-alic-token-al"),  # not octal
+        ('{{printf "%s%s" .RoleName.DisplayName}}', "Reportstoken-alice"),
+        ('{{/* comment */}}{{"}}"}}', "}}"),
     ],
 )
 def test_functions(template, name):
@@ -61,6 +64,15 @@ def test_the_default_name_for_postgresql():
         ("{{" + "(" * 50 + ".RoleName", "needs its"),
         ("{{" + "(" * 50 + ".RoleName}}", "too many parentheses"),
         ("{{range .RoleName}}x{{end}}", "function 'range' not defined"),
+        ("{{with .RoleName}}x{{end}}", "function 'with' not defined"),
+        ('{{define "a"}}x{{end}}y', "function 'define' not defined"),
+        ('{{template "a"}}', "function 'template' not defined"),
+        ('{{env "HOME"}}', "function 'env' not defined"),
+        ("{{$x := .RoleName}}", "cannot read"),
+        ("{{truncate -1 .RoleName}}", "cannot read"),
+        (r'{{"a\nb"}}', "cannot read"),
+        ("{{if .RoleName}}x{{else}}{{.Secret}}{{end}}", "there is no .Secret"),
+        ('{{random 1000 | replace "" "aaaaa"}}', "the result is too long"),
         ("{{if .RoleName}}x", "an if has no end"),
         ("{{if .RoleName}}x{{else}}y{{else}}z{{end}}", "an if has no end"),
         ("x{{end}}", "'end' is not expected"),

@@ -47,6 +47,10 @@ def test_an_account_of_active_directory():
     ]  # fmt: skip
 
 
+def test_braces_that_are_never_closed_are_text():
+    assert filled("dn: uid={{.Username}} {{ b\nchangetype: delete", Username="a") == [("delete", "uid=a {{ b", [])]
+
+
 def test_the_forms_of_a_file():
     lines = "\ufeffversion: 1", "# who", "dn: uid=a,", " dc=x", "objectClass: person", "cn:: w6Q=", "   ", ""
     text = "\r\n".join((*lines, "dn: uid=b", "changetype: delete", ""))

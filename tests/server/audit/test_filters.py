@@ -6,7 +6,11 @@ import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest
+from caveau.server.audit.devices import Entry
+from caveau.server.config import AuditConfig
 from caveau.server.filters import condition, exclusions, without
+from caveau.tests.server.audit.conftest import Audited
+from caveau.tests.server.harness import Server
 
 ENTRY = {
     "type": "request",
@@ -103,3 +107,63 @@ def test_a_field_of_an_object_in_a_list_is_left_out():
 def test_an_item_of_a_list_becomes_null():
     excluded = exclusions('[{"fields": ["/keys/0", "/keys/1", "/keys/7", "/keys/x"]}]')
     assert without({"keys": ["a", "b", "c"]}, excluded) == {"keys": [None, None, "c"]}
+
+
+def test_a_pattern_sees_the_whole_value():
+    assert condition("path matches `secret$`")({"request": {"path": "a" * 5000 + "secret"}})
+
+
+@pytest.mark.parametrize(("text", "passes"), [
+    ("path matches `(?=x)`", True),
+    ("path not matches `(?=s)`", True),
+    ("not path matches `(?=s)`", True),
+    ("not (path not matches `(?=x)`)", True),
+    ("not (operation == read or not path matches `(?=x)`) and path matches `(?=x)`", True),
+    ("path matches `(?=s)` and operation == read", False),
+])  # fmt: skip
+def test_a_legacy_pattern_never_rejects_an_entry(text, passes):
+    errors = []
+    assert condition(text, on_legacy_pattern=errors.append)(ENTRY) is passes
+    assert errors
+
+
+def test_a_pattern_that_was_never_valid_is_not_a_legacy_pattern():
+    with pytest.raises(InvalidRequest, match="invalid regular expression"):
+        condition("path matches `(`", on_legacy_pattern=[].append)
+
+
+LEGACY_OPTIONS = {
+    "file_path": "discard",
+    "log_raw": "true",
+    "filter": "path matches `^(?!sys/)`",
+    "exclude": json.dumps([{"condition": r"path matches `(.)\1`", "fields": ["/request/data/private"]}]),
+}
+
+
+@pytest.mark.parametrize("option", ["filter", "exclude"])
+async def test_a_new_device_cannot_have_a_legacy_pattern(audited, option):
+    with pytest.raises(InvalidRequest, match="no lookaround or backreferences"):
+        await audited.enable(**{option: LEGACY_OPTIONS[option]})
+
+
+@pytest.mark.parametrize("origin", ["stored", "declared"])
+async def test_a_device_with_legacy_patterns_keeps_logging_without_exposing_secrets(origin, caplog):
+    declared = (AuditConfig(type="file", path="old", options=LEGACY_OPTIONS),) if origin == "declared" else ()
+    server = await Server(audits=declared).start(mounts=("kv-v1",))
+    if origin == "stored":
+        stored = Entry("old/", "file", options=LEGACY_OPTIONS)
+
+        async def store_as_an_earlier_release(transaction):
+            transaction.put(stored.key, stored.dump())
+
+        await server.tenant.store.run(store_as_an_earlier_release)
+    await server.seal()
+    await server.unseal()
+    audited = Audited(server)
+    server.core.audit.devices["old/"].channel.device = audited.memory
+    await server.call("update", "kv-v1/a", {"password": "hunter2", "private": "x"})
+    await server.seal()
+    assert list(audited.last("request")["request"]["data"]) == ["password"]
+    assert "hunter2" not in audited.text()
+    assert "audit device old/: unsupported regular expression in filter" in caplog.text
+    assert "audit device old/: unsupported regular expression in exclude" in caplog.text

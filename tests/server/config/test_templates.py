@@ -95,3 +95,17 @@ def test_the_interfaces_of_this_machine_are_found():
     (loopback,) = [place for place in _interfaces() if str(place.ip) == "127.0.0.1/8"]
     assert {"up", "loopback"} <= loopback.flags
     assert not loopback.default
+
+
+def test_patterns_have_the_syntax_of_go():
+    assert render('{{ GetAllInterfaces | include "name" "[[:digit:]]" | attr "name" }}', PLACES) == "eth0"
+
+
+def test_a_pattern_that_only_earlier_releases_accepted_selects_the_same_address(caplog):
+    assert render('{{ GetAllInterfaces | include "name" "^(?!lo|eth)" | attr "address" }}', PLACES) == "10.217.155.254"
+    assert "rewrite the regular expression" in caplog.text
+
+
+def test_unquoted_arguments_and_unknown_escapes_still_work():
+    template = r'{{ GetAllInterfaces | sort -size | include address "^10\.217" | limit 09 | attr name }}'
+    assert render(template, PLACES) == "lab"

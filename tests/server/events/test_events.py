@@ -218,8 +218,9 @@ def _above(name):
     return f"{name.rpartition('/')[0]}/" if "/" in name else ""
 
 
-async def test_a_filter_selects_events(server):
-    wanted = 'data_path == kv-v2/data/a and operation != "data-write"'
+@pytest.mark.parametrize("path_test", ["== kv-v2/data/a", "matches `/(a+)+$`"])
+async def test_a_filter_selects_events(server, path_test):
+    wanted = f'data_path {path_test} and operation != "data-write"'
     async with serving(server) as client, subscribed(client, filter=wanted) as subscriber:
         for name in "ab":
             await server.call("update", f"kv-v2/data/{name}", {"data": {}})
@@ -234,7 +235,9 @@ async def test_a_filter_selects_events(server):
         ("kv*", {}, "json must be true"),
         ("kv*", {"json": "true", "filter": "operation =="}, "the expression must have a value"),
         ("kv*", {"json": "true", "filter": "operation matches '(a+)+$'"}, "invalid expression"),
-        ("kv*", {"json": "true", "filter": "operation matches `(a+)+$`"}, "instead of 'matches'"),
+        ("kv*", {"json": "true", "filter": "operation matches `(?=a)`"}, "invalid regular expression"),
+        ("kv*", {"json": "true", "filter": r"operation matches `\pL{1000}`"}, "too large"),
+        ("kv*", {"json": "true", "filter": " or ".join(["operation matches `a{900}`"] * 3)}, "too large"),
         ("kv*", {"json": "true", "filter": "password == x"}, "is not a selector; use data_path"),
         ("kv*", {"json": "true", "namespaces": ["a"] * 101}, "more than 100"),
         ("", {"json": "true"}, "did not specify eventType"),
