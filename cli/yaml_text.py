@@ -27,7 +27,7 @@ class _Dumper(yaml.SafeDumper):
         event: Any = self.event
         if event.tag == _BINARY_TAG and not event.style:
             return ""
-        return super().choose_scalar_style()  # type: ignore[no-untyped-call]
+        return super().choose_scalar_style()
 
 
 def _string(dumper: _Dumper, value: str) -> yaml.Node:
