@@ -14,8 +14,8 @@ _ED25519_VERSION_2 = re.compile(
 
 
 def load_private_key(der: bytes) -> PrivateKeyTypes:
-    """Load an unencrypted private key in PKCS #8, PKCS #1 or SEC 1. The numbers of an RSA key are not checked. Raises
-    ValueError, TypeError or UnsupportedAlgorithm.
+    """Load an unencrypted private key in PKCS #8, PKCS #1 or SEC 1. Raises ValueError, TypeError or
+    UnsupportedAlgorithm. The caller must validate an untrusted RSA key with ``rsa_keys.is_consistent``.
 
     Some libraries, such as ring and Bouncy Castle, write Ed25519 keys in version 2 of PKCS #8 (RFC 5958), with the
     public key behind the private key. OpenSSL does not read this.

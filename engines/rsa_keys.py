@@ -1,31 +1,30 @@
-"""A quick check of RSA keys from outside."""
+"""Validates RSA private keys that clients import or restore.
+
+``cryptography`` validates a key while it loads it, but holds the GIL throughout, which stalls the event loop even from
+another thread (0.6 s for 4096 bits). Untrusted keys are therefore loaded with ``unsafe_skip_rsa_key_validation`` and
+then validated here by pycryptodome, which releases the GIL.
+"""
 
 from __future__ import annotations
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 
 def is_consistent(key: rsa.RSAPrivateKey) -> bool:
-    """Return whether the numbers of an RSA key belong together, and it can sign.
+    """Return whether ``key`` is a valid RSA private key (RFC 8017, section 3.2), including that p and q are prime.
 
-    OpenSSL's own check takes up to seconds, in which all other threads of the server wait.
+    This takes tens of milliseconds or more, so call it in a thread, and limit the key size first.
     """
+    from Crypto.PublicKey import RSA  # slow to import, and rarely needed
+
     numbers = key.private_numbers()
-    p, q, d = numbers.p, numbers.q, numbers.d
-    public = numbers.public_numbers
-    if (
-        min(p, q) < 3
-        or p * q != public.n
-        or any(d * public.e % (prime - 1) != 1 for prime in (p, q))
-        or (numbers.dmp1, numbers.dmq1) != (d % (p - 1), d % (q - 1))
-        or numbers.iqmp * q % p != 1
-    ):
+    n, e, d, p, q = numbers.public_numbers.n, numbers.public_numbers.e, numbers.d, numbers.p, numbers.q
+    if max(e, d, p, q) >= n:  # so that the key size bounds the work
         return False
-    scheme, hash_ = padding.PKCS1v15(), hashes.SHA256()
-    try:  # this fails if p or q is not a prime number
-        key.public_key().verify(key.sign(b"test", scheme, hash_), b"test", scheme, hash_)
-    except (InvalidSignature, ValueError):
+    try:
+        RSA.construct((n, e, d, p, q), consistency_check=True)
+    except (ValueError, ZeroDivisionError):
         return False
-    return True
+    # pycryptodome derives its own CRT values, but OpenSSL signs with the ones in the key.
+    expected = rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q)
+    return (numbers.dmp1, numbers.dmq1, numbers.iqmp) == expected

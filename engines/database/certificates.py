@@ -16,11 +16,11 @@ from ..name_templates import render
 from ..pki import building, pem
 from ..pki.aia import Urls
 from ..pki.authorities import Issuer
-from ..pki.building import Plan, new_serial
-from ..pki.der import Extensions
+from ..pki.building import CertificateTemplate, new_serial
 from ..pki.keypairs import check_kind, generate, private_text
 from ..pki.lifetimes import Lifetime
-from ..pki.signatures import algorithm, check_signature_bits, signed
+from ..pki.signatures import algorithm, check_signature_bits
+from ..pki.usages import Extensions
 from .servers import Credential
 
 _REQUIRED = ("ca_cert", "ca_private_key", "key_type", "common_name_template")
@@ -41,7 +41,7 @@ async def check_config(given: Mapping[str, str]) -> dict[str, Any]:
         check_signature_bits(numbers["signature_bits"])
         render(given["common_name_template"], {"DisplayName": "token", "RoleName": "role"}, 0.0)
         authority = pem.certificate(given["ca_cert"])
-        private = await run_in_thread(pem.private_key, given["ca_private_key"])
+        private = await pem.private_key(given["ca_private_key"])
         if authority.public_key() != private.public_key():
             raise InvalidRequest("ca_private_key is not the key of ca_cert")
     except InvalidRequest as error:
@@ -63,7 +63,7 @@ async def issue(
     authority = Issuer("", "", pem.certificate(config["ca_cert"]).public_bytes(Encoding.DER))
     if authority.ends <= begins:
         raise InvalidRequest(f"the ca_cert of the role expired at {rfc3339(authority.ends)}: replace it")
-    key = await run_in_thread(pem.private_key, config["ca_private_key"])
+    key = await run_in_thread(pem.stored_private_key, config["ca_private_key"])
     own = await generate(config["key_type"], config["key_bits"])
     try:
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
@@ -75,9 +75,9 @@ async def issue(
         (x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), False),
     ]
     valid = Lifetime(begins - _EARLIER_SECONDS, ends)
-    plan = Plan(subject.public_bytes(), own.public_key(), valid, extensions)
+    plan = CertificateTemplate(subject, own.public_key(), valid, extensions)
     how = algorithm(key, config["signature_bits"])
-    certificate = await signed(key, building.certificate(plan, new_serial(), authority, Urls(), how), how)
+    certificate = await building.sign_certificate(plan, new_serial(), authority, Urls(), key, how)
     return Credential(subject=subject.rfc4514_string()), {
         "client_certificate": pem.encode(certificate) + "\n",
         "private_key": private_text(own, Encoding.PEM, as_pkcs8=True).decode(),

@@ -60,7 +60,7 @@ _KNOWN = {
 
 
 async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
-    authorities = _authorities(old, new)
+    authorities = await _authorities(old, new)
 
     async def save(storage: View) -> None:
         engine.save_authorities(storage, authorities)
@@ -89,11 +89,11 @@ async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
     await adopt_acme(engine, authorities, old, new)
 
 
-def _authorities(old: OldMount, new: NewMount) -> Authorities:
+async def _authorities(old: OldMount, new: NewMount) -> Authorities:
     keys: dict[str, Key] = {}
     for id_ in old.names("config/key/"):
         with reported(new, f"key/{id_}"):
-            keys[id_] = _key(old.json(f"config/key/{id_}"))
+            keys[id_] = await _key(old.json(f"config/key/{id_}"))
     issuers: dict[str, Issuer] = {}
     for id_ in old.names("config/issuer/"):
         with reported(new, f"issuer/{id_}"):
@@ -101,7 +101,7 @@ def _authorities(old: OldMount, new: NewMount) -> Authorities:
     if not issuers and (bundle := old.json("config/ca_bundle")):  # from before a mount had several issuers
         with reported(new, "config/ca"):
             parts = [bundle["private_key"], bundle["certificate"], *(bundle.get("ca_chain") or ())]
-            return joined(Authorities(), pem.bundle("\n".join(parts)))[0]
+            return joined(Authorities(), await pem.bundle("\n".join(parts)))[0]
     defaults = old.json("config/issuers") or {}
     return Authorities(
         issuers,
@@ -112,12 +112,12 @@ def _authorities(old: OldMount, new: NewMount) -> Authorities:
     )
 
 
-def _key(stored: Mapping[str, Any]) -> Key:
+async def _key(stored: Mapping[str, Any]) -> Key:
     if reference := stored.get("external_key_ref"):
         public = load_pem_public_key(stored["public_key"].encode())
         spki = public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
         return Key(stored["id"], stored["name"], b"", reference, spki)
-    return new_key(stored["id"], stored["name"], pem.private_key(stored["private_key"]))
+    return new_key(stored["id"], stored["name"], await pem.private_key(stored["private_key"]))
 
 
 def _issuer(stored: Mapping[str, Any], keys: Mapping[str, Key]) -> Issuer:

@@ -14,7 +14,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.params import Field
 from ...framework.records import dataclass
 from ...framework.stored_record import from_stored, tuples
-from . import der
+from .usages import Extensions
 
 
 @dataclass(frozen=True)
@@ -43,8 +43,8 @@ class Urls:
         })  # fmt: skip
 
     @cached_property
-    def extensions(self) -> bytes:
-        """The extensions with these URLs, in DER."""
+    def extensions(self) -> Extensions:
+        """The extensions with these URLs."""
         described = [
             x509.AccessDescription(method, x509.UniformResourceIdentifier(url))
             for method, known in (
@@ -60,7 +60,7 @@ class Urls:
             found.append((x509.CRLDistributionPoints(distribution_points(self.crl_distribution_points)), False))
         if self.delta_crl_distribution_points:
             found.append((x509.FreshestCRL(distribution_points(self.delta_crl_distribution_points)), False))
-        return der.extensions(found)
+        return tuple(found)
 
 
 def distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoint]:

@@ -29,7 +29,7 @@ from ...framework.records import dataclass
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from . import pem
 from .aia import Urls
-from .der import key_bits
+from .der import public_key_bits
 from .keypairs import PrivateKey, PublicKey, kind, pkcs8
 
 CRL_SIGNING, ISSUING = "crl-signing", "issuing-certificates"
@@ -104,9 +104,8 @@ class Issuer:
         return x509.load_der_x509_certificate(self.der)
 
     @cached_property
-    def subject(self) -> bytes:
-        """The subject of the certificate in DER."""
-        return self.certificate.subject.public_bytes()
+    def subject(self) -> x509.Name:
+        return self.certificate.subject
 
     @cached_property
     def pem(self) -> str:
@@ -143,7 +142,7 @@ class Issuer:
         """Return the hashes of subject and key that identify the issuer in OCSP requests (RFC 6960, section 4.1.1)."""
         known = self._hashes.get(algorithm.name)
         if known is None:
-            key = key_bits(self.spki)
+            key = public_key_bits(self.spki)
             known = _digest(algorithm, self.certificate.subject.public_bytes()), _digest(algorithm, key)
             self._hashes[algorithm.name] = known
         return known
@@ -399,7 +398,7 @@ def spki(key: PublicKey) -> bytes:
 
 def key_identifier(key: bytes) -> bytes:
     """Compute the key identifier of a SubjectPublicKeyInfo with method 1 of RFC 5280, section 4.2.1.2."""
-    return hashlib.sha1(key_bits(key), usedforsecurity=False).digest()
+    return hashlib.sha1(public_key_bits(key), usedforsecurity=False).digest()
 
 
 def _digest(algorithm: HashAlgorithm, data: bytes) -> bytes:

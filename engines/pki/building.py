@@ -1,62 +1,109 @@
-"""Builds certificates before they are signed (RFC 5280)."""
+"""Builds and signs X.509 certificates and CSRs with the builders of ``cryptography``."""
 
 from __future__ import annotations
 
 import secrets
-from functools import lru_cache
 from time import time
 
 from cryptography import x509
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from . import der, subject
+from . import der
 from .aia import Urls
-from .authorities import Issuer, key_identifier, spki
-from .der import Extensions
-from .keypairs import PublicKey, check_key
+from .authorities import Issuer
+from .keypairs import PrivateKey, PublicKey, check_key
 from .lifetimes import Lifetime
 from .names import Names
-from .signatures import Algorithm
+from .signatures import Algorithm, run_signing, sign, sign_amended
+from .usages import Extensions, extension_list
+
+_ISSUER_EXTENSIONS = (
+    x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess, x509.CRLDistributionPoints, x509.FreshestCRL,
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
-    """The contents of a certificate that is not signed yet.
+class CertificateTemplate:
+    """The contents of a certificate that do not depend on its issuer. If ``key_identifier`` is empty, the subject key
+    identifier is computed from the key."""
 
-    subject          in DER
-    key_identifier   empty: computed from the key
-    common           more extensions, which many certificates share and which are therefore already in DER
-    """
-
-    subject: bytes
+    subject: x509.Name
     public_key: PublicKey
     lifetime: Lifetime
     extensions: Extensions
     key_identifier: bytes = b""
-    common: bytes = b""
 
 
-def certificate(plan: Plan, serial: int, issuer: Issuer | None, urls: Urls, how: Algorithm) -> bytes:
-    """Build the TBSCertificate in DER. Without ``issuer``, the certificate is self-signed. Raises InvalidRequest."""
-    if plan.lifetime.ends <= plan.lifetime.begins:
+async def sign_certificate(
+    template: CertificateTemplate, serial: int, issuer: Issuer | None, urls: Urls, key: PrivateKey, algorithm: Algorithm
+) -> bytes:
+    """Sign a certificate with ``key``, and return it in DER. Without ``issuer``, it is self-signed. Raises
+    InvalidRequest."""
+    if template.lifetime.ends <= template.lifetime.begins:
         raise InvalidRequest("a certificate must end after it begins")
-    key = spki(plan.public_key)
-    identifier = plan.key_identifier or key_identifier(key)
-    return der.to_sign(
-        serial, how.identifier, issuer.subject if issuer else plan.subject, plan.lifetime.begins, plan.lifetime.ends,
-        plan.subject, key, der.subject_key_identifier(identifier),
-        _of_issuer(issuer.key_identifier if issuer else identifier), der.extensions(plan.extensions), plan.common,
-        urls.extensions,
-    )  # fmt: skip
+    identifier = template.key_identifier or x509.SubjectKeyIdentifier.from_public_key(template.public_key).digest
+    extensions = [
+        (x509.SubjectKeyIdentifier(identifier), False),
+        (x509.AuthorityKeyIdentifier(issuer.key_identifier if issuer else identifier, None, None), False),
+        *template.extensions,
+        *urls.extensions,
+    ]
+    issuer_name = issuer.subject if issuer else template.subject
+    return await run_signing(key, _sign, template, serial, issuer_name, extensions, key, algorithm)
 
 
-def warnings_about(plan: Plan) -> list[str]:
+async def cross_sign(
+    original: x509.Certificate, issuer: Issuer, urls: Urls, key: PrivateKey, algorithm: Algorithm
+) -> bytes:
+    """Sign a copy of ``original``, and return it in DER. Only the serial number and the data about the issuer are new.
+    Raises InvalidRequest."""
+    template = CertificateTemplate(
+        original.subject,
+        check_key(original.public_key()),
+        Lifetime(original.not_valid_before_utc.timestamp(), original.not_valid_after_utc.timestamp()),
+        [(old.value, old.critical) for old in original.extensions if not isinstance(old.value, _ISSUER_EXTENSIONS)],
+    )
+    authority_key = x509.AuthorityKeyIdentifier(issuer.key_identifier, None, None)
+    extensions = [(authority_key, False), *template.extensions, *urls.extensions]
+    return await run_signing(key, _sign, template, new_serial(), issuer.subject, extensions, key, algorithm)
+
+
+async def sign_csr(subject: x509.Name, extensions: Extensions, key: PrivateKey, algorithm: Algorithm) -> bytes:
+    """Create a certificate signing request for ``key``, and return it in DER."""
+    builder = x509.CertificateSigningRequestBuilder(subject, extension_list(extensions))
+    return await run_signing(key, sign, builder, key, algorithm)
+
+
+def _sign(
+    template: CertificateTemplate, serial: int, issuer_name: x509.Name, all_extensions: Extensions, key: PrivateKey,
+    algorithm: Algorithm,
+) -> bytes:  # fmt: skip
+    """Sign a certificate with the subject, the public key and the validity period of ``template``."""
+    not_before, not_after = der.utc_datetime(template.lifetime.begins), der.utc_datetime(template.lifetime.ends)
+    builder = x509.CertificateBuilder(
+        issuer_name=issuer_name,
+        subject_name=template.subject,
+        public_key=template.public_key,
+        serial_number=serial,
+        not_valid_before=max(not_before, der.EARLIEST_UTC_TIME),
+        not_valid_after=max(not_after, der.EARLIEST_UTC_TIME),
+        extensions=extension_list(all_extensions),
+    )
+    certificate = sign(builder, key, algorithm)
+    if min(not_before, not_after) >= der.EARLIEST_UTC_TIME:
+        return certificate
+    # Vault accepts dates before 1950, such as Go's zero time, but the builder cannot encode them. Put the requested
+    # dates into its result and sign again. The first certificate is discarded.
+    return sign_amended(certificate, der.tbs_with_validity(certificate, not_before, not_after), key, algorithm)
+
+
+def warnings_about(template: CertificateTemplate) -> list[str]:
     """Return a warning if the certificate lacks a name that it needs."""
-    if plan.subject != subject.EMPTY:
+    if template.subject.rdns:
         return []
-    authority = any(isinstance(each, x509.BasicConstraints) and each.ca for each, _ in plan.extensions)
-    if not authority and any(each.oid == x509.SubjectAlternativeName.oid for each, _ in plan.extensions):
+    is_ca = any(isinstance(value, x509.BasicConstraints) and value.ca for value, _ in template.extensions)
+    if not is_ca and any(value.oid == x509.SubjectAlternativeName.oid for value, _ in template.extensions):
         return []
     return ["The certificate has no subject, so strict programs refuse it (RFC 5280): give common_name."]
 
@@ -70,29 +117,6 @@ def new_serial() -> int:
     return (1 << 40 | int(time() * 256)) << 118 | secrets.randbits(118)
 
 
-def alternative_names(names: Names, subject_: bytes) -> Extensions:
+def alternative_names(names: Names, subject: x509.Name) -> Extensions:
     """Build the subjectAltName extension if there are any names. It is critical if the subject is empty."""
-    encoded = names.alternative
-    if not encoded:
-        return []
-    # The library's own class for this extension takes four times as long.
-    value = x509.UnrecognizedExtension(x509.SubjectAlternativeName.oid, der.sequence(*encoded))
-    return [(value, subject_ == subject.EMPTY)]
-
-
-@lru_cache(64)
-def _of_issuer(key_identifier: bytes) -> bytes:
-    return der.extension(x509.AuthorityKeyIdentifier(key_identifier, None, None))
-
-
-_OWN = (x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess, x509.CRLDistributionPoints, x509.FreshestCRL)
-
-
-def resigned(own: x509.Certificate, issuer: Issuer, urls: Urls, how: Algorithm) -> bytes:
-    """Build a copy of ``own`` for ``issuer`` to sign. Only the serial number and the data about the issuer are new."""
-    kept = [(each.value, each.critical) for each in own.extensions if not isinstance(each.value, _OWN)]
-    return der.to_sign(
-        new_serial(), how.identifier, issuer.subject, own.not_valid_before_utc.timestamp(),
-        own.not_valid_after_utc.timestamp(), own.subject.public_bytes(), spki(check_key(own.public_key())),
-        _of_issuer(issuer.key_identifier), der.extensions(kept), urls.extensions,
-    )  # fmt: skip
+    return [(x509.SubjectAlternativeName(names.general_names), not subject.rdns)] if names.has_alternative else []

@@ -14,8 +14,8 @@ from ...framework.cidr import network
 from ...framework.errors import InvalidRequest
 from ...framework.name_constraints import forbidden
 from .authorities import Issuer, issued
-from .der import Extensions
 from .names import Address, Names, host_name
+from .usages import Extensions
 
 
 def extension(fields: Mapping[str, Any]) -> Extensions:

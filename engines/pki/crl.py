@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime
 
 import orjson
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ...framework.records import dataclass
 from . import der, signatures
 from .aia import distribution_points
 from .authorities import Issuer
-from .der import Extensions
 from .keypairs import PrivateKey
 from .pem import encode
 from .signatures import Algorithm
 from .store import REVOKED_BY
+from .usages import Extensions, extension_list
 
 REASONS = {
     1: x509.ReasonFlags.key_compromise, 3: x509.ReasonFlags.affiliation_changed, 4: x509.ReasonFlags.superseded,
@@ -24,6 +24,8 @@ REASONS = {
 }  # fmt: skip
 """Reasons for revoking a certificate by their codes (RFC 5280, section 5.3.1). 0 means unspecified, and is left out."""
 
+_ENTRIES_PER_CHUNK = 1000
+"""The builder holds the GIL while it encodes a CRL: 72 ms for 100,000 entries. Larger CRLs are encoded in chunks."""
 
 _EARLIER = 30
 """CRLs begin so many seconds before they are built, like certificates. A client whose clock is slow would refuse one
@@ -52,7 +54,7 @@ class List:
     """The contents of a CRL.
 
     begins, ends   in seconds since the epoch
-    entries        the revoked certificates, in DER; see ``der.revoked``
+    entries        the revoked certificates
     base           number of the base CRL of a delta CRL; -1 for a complete CRL
     deltas         URLs of delta CRLs
     extensions     additional extensions
@@ -61,34 +63,60 @@ class List:
     number: int
     begins: float
     ends: float
-    entries: Iterable[bytes]
+    entries: Sequence[x509.RevokedCertificate]
     base: int = -1
     deltas: Sequence[str] = ()
     extensions: Extensions = ()
 
 
-def sign(found: List, issuer: Issuer, key: PrivateKey, how: Algorithm) -> bytes:
-    """Build and sign a CRL in DER. This takes long if there are many entries."""
+def sign(contents: List, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) -> bytes:
+    """Build and sign a CRL, and return it in DER. Call this in a thread, because large CRLs take long."""
     extensions: list[tuple[x509.ExtensionType, bool]] = [
         (x509.AuthorityKeyIdentifier(issuer.key_identifier, None, None), False),
-        (x509.CRLNumber(found.number), False),
+        (x509.CRLNumber(contents.number), False),
     ]
-    if found.base >= 0:
-        extensions.append((x509.DeltaCRLIndicator(found.base), True))
-    elif found.deltas:
-        extensions.append((x509.FreshestCRL(distribution_points(found.deltas)), False))
-    to_sign = der.list_to_sign(
-        how.identifier, issuer.subject, found.begins - _EARLIER, found.ends, b"".join(found.entries),
-        der.extensions([*extensions, *found.extensions]),
-    )  # fmt: skip
-    return signatures.sign(key, to_sign, how)
+    if contents.base >= 0:
+        extensions.append((x509.DeltaCRLIndicator(contents.base), True))
+    elif contents.deltas:
+        extensions.append((x509.FreshestCRL(distribution_points(contents.deltas)), False))
+
+    def chunk_builder(start: int) -> x509.CertificateRevocationListBuilder:
+        return x509.CertificateRevocationListBuilder(
+            issuer_name=issuer.subject,
+            last_update=der.utc_datetime(contents.begins - _EARLIER),
+            next_update=der.utc_datetime(contents.ends),
+            extensions=extension_list([*extensions, *contents.extensions]),
+            revoked_certificates=list(contents.entries[start : start + _ENTRIES_PER_CHUNK]),
+        )
+
+    first_chunk = signatures.sign(chunk_builder(0), key, algorithm)
+    if len(contents.entries) <= _ENTRIES_PER_CHUNK:
+        return first_chunk
+    # The builder encodes entries only as part of a signed CRL. So each chunk becomes a CRL of its own, signed with a
+    # throwaway key, because the issuer's key may be slow or external. The entries of all chunks then replace those of
+    # ``first_chunk``, which has the right signature algorithm, and the result is signed again.
+    throwaway_key = Ed25519PrivateKey.generate()
+    chunks = (
+        signatures.sign(chunk_builder(start), throwaway_key, signatures.algorithm(throwaway_key))
+        for start in range(0, len(contents.entries), _ENTRIES_PER_CHUNK)
+    )
+    return signatures.sign_amended(first_chunk, der.tbs_with_entries(first_chunk, chunks), key, algorithm)
 
 
-def entry(name: str) -> bytes:
-    """Return the entry of a revoked certificate in DER. ``name``: last part of its storage key, see
-    ``Revocation.entry``."""
+def revoked_certificate(serial: int, revoked_at: float, extensions: Extensions = ()) -> x509.RevokedCertificate:
+    """Build a CRL entry. ``revoked_at`` is in seconds since the epoch; a time before 1950 becomes 1950.
+
+    The builder's constructor, unlike its setters, accepts the serial numbers of nonconforming certificates, such as 0.
+    """
+    date = max(der.utc_datetime(revoked_at), der.EARLIEST_UTC_TIME)
+    return x509.RevokedCertificateBuilder(serial, date, extension_list(extensions)).build()
+
+
+def entry(name: str) -> x509.RevokedCertificate:
+    """Build the CRL entry for a stored revocation. ``name`` is the last part of the key from ``Revocation.entry``."""
     serial, time, *reason = name.split(".")
-    return der.revoked(_number(serial), int(time), _REASONS[int(reason[0])] if reason else b"")
+    extensions = [(x509.CRLReason(REASONS[int(code)]), False) for code in reason]
+    return revoked_certificate(_number(serial), int(time), extensions)
 
 
 def since(whole: bytes, time: int, names: Iterable[str]) -> list[str]:
@@ -100,14 +128,6 @@ def since(whole: bytes, time: int, names: Iterable[str]) -> list[str]:
 
 def _number(serial: str) -> int:
     return int(serial.replace("-", ""), 16)
-
-
-_REASONS = {code: der.extension(x509.CRLReason(flag)) for code, flag in REASONS.items()}
-
-
-def moment(seconds: float) -> datetime:
-    """Convert seconds since the epoch to a time for certificates, without fractions of a second."""
-    return datetime.fromtimestamp(int(seconds), UTC)
 
 
 def pem(der: bytes) -> str:

@@ -1,176 +1,182 @@
-"""Encodes certificates, signing requests and CRLs in DER (X.690), as defined in RFC 5280, sections 4.1 and 5.1.
+"""The few DER (X.690) structures that the X.509 API of ``cryptography`` cannot read or write.
 
-This is for speed: the builder for certificates in ``cryptography`` takes as long as all other steps together, key
-generation included. The one for CRLs stops all other threads while it encodes them.
+Certificates, CSRs, CRLs and OCSP responses come from its builders. This module declares the exceptions with its ASN.1
+API. Only ``first_value`` and ``_sequence_of`` touch a tag or a length directly.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from datetime import UTC, datetime
-from functools import lru_cache
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Annotated
 
 from cryptography import x509
+from cryptography.hazmat import asn1
 
-Extensions = Sequence[tuple[x509.ExtensionType, bool]]
-"""Pairs of an extension and whether it is critical."""
+EARLIEST_UTC_TIME = datetime(1950, 1, 1, tzinfo=UTC)
+"""The builders cannot encode earlier times."""
 
-UTF8_STRING, PRINTABLE_STRING, SET = 0x0C, 0x13, 0x31
-"""Tags."""
-
-_NULL = b"\x05\x00"
-_CRITICAL = b"\x01\x01\xff"
-
-
-def tlv(tag: int, *contents: bytes) -> bytes:
-    """Encode a value with its tag and length."""
-    content = b"".join(contents)
-    size = len(content)
-    if size < 0x80:
-        return bytes((tag, size)) + content
-    length = size.to_bytes((size.bit_length() + 7) // 8, "big")
-    return bytes((tag, 0x80 | len(length))) + length + content
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_FIRST_GENERALIZED_TIME = datetime(2050, 1, 1, tzinfo=UTC)
+_SEQUENCE_TAG = b"\x30"
 
 
-def sequence(*contents: bytes) -> bytes:
-    return tlv(0x30, *contents)
+@asn1.sequence
+class _Signed:
+    """The outer structure of a certificate, a CSR or a CRL."""
+
+    content: asn1.TLV
+    algorithm: asn1.TLV
+    signature: asn1.BitString
 
 
-def integer(number: int) -> bytes:
-    """Encode ``number``, which must not be negative."""
-    return tlv(0x02, number.to_bytes(number.bit_length() // 8 + 1, "big"))
+@asn1.sequence
+class _Validity:
+    not_before: asn1.UTCTime | asn1.GeneralizedTime
+    not_after: asn1.UTCTime | asn1.GeneralizedTime
 
 
-@lru_cache(1024)
-def oid(dotted: str) -> bytes:
-    first, second, *rest = map(int, dotted.split("."))
-    encoded = bytearray()
-    for arc in (first * 40 + second, *rest):
-        groups = [arc & 0x7F]
-        while arc := arc >> 7:
-            groups.append(0x80 | (arc & 0x7F))
-        encoded += bytes(reversed(groups))
-    return tlv(0x06, bytes(encoded))
+@asn1.sequence
+class _TbsCertificate:
+    """RFC 5280, section 4.1, with the optional fields that our certificates have."""
+
+    version: Annotated[int, asn1.Explicit(0)]
+    serial_number: int
+    algorithm: asn1.TLV
+    issuer: asn1.TLV
+    validity: _Validity
+    subject: asn1.TLV
+    public_key: asn1.TLV
+    extensions: asn1.TLV
 
 
-@lru_cache(64)  # most certificates issued in the same second share their times
-def time(seconds: int) -> bytes:
-    """Encode a time, in seconds since the epoch."""
-    moment = datetime.fromtimestamp(seconds, UTC)
-    if 1950 <= moment.year < 2050:
-        return tlv(0x17, f"{moment:%y%m%d%H%M%SZ}".encode())
-    return tlv(0x18, f"{moment.year:04}{moment:%m%d%H%M%SZ}".encode())
+@asn1.sequence
+class _TbsCertList:
+    """RFC 5280, section 5.1, with the optional fields that our non-empty CRLs have."""
+
+    version: int
+    algorithm: asn1.TLV
+    issuer: asn1.TLV
+    this_update: asn1.TLV
+    next_update: asn1.TLV
+    revoked_certificates: asn1.TLV
+    extensions: asn1.TLV
 
 
-_VERSION_2, _VERSION_3 = integer(1), tlv(0xA0, integer(2))  # of CRLs, and of certificates
+@asn1.sequence
+class _CertificationRequestInfo:
+    """RFC 2986, section 4.1."""
+
+    version: int
+    subject: asn1.TLV
+    public_key: asn1.TLV
+    attributes: asn1.TLV
 
 
-_SUBJECT_KEY_IDENTIFIER = oid("2.5.29.14")
-_EXTENSION_REQUEST = oid("1.2.840.113549.1.9.14")
+@asn1.sequence
+class _SubjectPublicKeyInfo:
+    algorithm: asn1.TLV
+    public_key: asn1.BitString
 
 
-def algorithm(dotted: str, parameters: bytes = b"") -> bytes:
-    """Encode an AlgorithmIdentifier."""
-    return sequence(oid(dotted), parameters)
+@asn1.sequence
+class _AttributeTypeAndValue:
+    type: x509.ObjectIdentifier
+    value: asn1.PrintableString | str
 
 
-def rsa(dotted: str) -> bytes:
-    """Encode the AlgorithmIdentifier of RSA with PKCS #1 v1.5, or of a hash."""
-    return algorithm(dotted, _NULL)
+@asn1.sequence
+class _SingleAttributeName:
+    rdn: asn1.SetOf[_AttributeTypeAndValue]
 
 
-def pss(hash_: str, salt: int) -> bytes:
-    """Encode the AlgorithmIdentifier of RSA-PSS (RFC 4055). ``hash_``: OID of the hash, which the mask uses too."""
-    mask = algorithm("1.2.840.113549.1.1.8", rsa(hash_))
-    return algorithm(
-        "1.2.840.113549.1.1.10", sequence(tlv(0xA0, rsa(hash_)), tlv(0xA1, mask), tlv(0xA2, integer(salt)))
-    )
+def utc_datetime(seconds: float) -> datetime:
+    """Convert seconds since the epoch to a datetime, without fractions of a second.
+
+    ``datetime.fromtimestamp`` would fail for dates after 2038 on systems with a 32-bit ``time_t``.
+    """
+    return _EPOCH + timedelta(seconds=int(seconds))
 
 
-def key_bits(key: bytes) -> bytes:
-    """Return the key in a SubjectPublicKeyInfo: the contents of the BIT STRING after the AlgorithmIdentifier."""
-    _, inside = _content(key, 0)
-    size, start = _content(key, inside)
-    size, start = _content(key, start + size)
-    return key[start + 1 : start + size]  # without the first byte, the number of unused bits (0)
+def nonconforming_attribute(oid: x509.ObjectIdentifier, value: str, *, printable: bool) -> x509.NameAttribute[str]:
+    """Return a name attribute that Vault accepts and the ``x509.NameAttribute`` constructor rejects.
+
+    Examples are the country "Germany" and a common name of more than 64 bytes. The library does accept them when it
+    parses a name. ``printable`` selects PrintableString instead of UTF8String.
+    """
+    attribute = _AttributeTypeAndValue(type=oid, value=asn1.PrintableString(value) if printable else value)
+    (parsed,) = x509.Name.from_bytes(asn1.encode_der(_SingleAttributeName(rdn=asn1.SetOf([attribute]))))
+    return parsed
 
 
-def _content(encoded: bytes, start: int) -> tuple[int, int]:
-    """Return the length and the start of the content of the value at ``start``."""
-    length = encoded[start + 1]
-    if length < 0x80:
-        return length, start + 2
-    end = start + 2 + (length & 0x7F)
-    return int.from_bytes(encoded[start + 2 : end], "big"), end
+def public_key_bits(spki: bytes) -> bytes:
+    """Return the key in a SubjectPublicKeyInfo without its algorithm, which is what OCSP requests hash."""
+    return asn1.decode_der(_SubjectPublicKeyInfo, spki).public_key.as_bytes()
 
 
-def first(encoded: bytes) -> bytes:
-    """Return the first of several values. OpenSSL appends to a trusted certificate what it is trusted for."""
+def signed_content(signed: bytes) -> bytes:
+    """Return the part of a certificate, a CSR or a CRL that its signature covers. Raises ValueError."""
+    return asn1.encode_der(asn1.decode_der(_Signed, signed).content)
+
+
+def with_signed_content(signed: bytes, content: bytes, signature: bytes) -> bytes:
+    """Replace the content and the signature of a certificate or a CRL, and keep its signature algorithm."""
+    algorithm = asn1.decode_der(_Signed, signed).algorithm
+    return asn1.encode_der(_Signed(content=_tlv(content), algorithm=algorithm, signature=asn1.BitString(signature, 0)))
+
+
+def csr_with_version_0(csr: bytes) -> bytes:
+    """Change version 2 of a CSR to 0, the only version that the library parses. Raises ValueError.
+
+    The signature of the result is not valid: verify it against ``signed_content`` of the original.
+    """
+    signed = asn1.decode_der(_Signed, csr)
+    info = signed.content.parse(_CertificationRequestInfo)
+    if info.version != 2:
+        raise ValueError("unknown CSR version")
+    return asn1.encode_der(replace(signed, content=_tlv(asn1.encode_der(replace(info, version=0)))))
+
+
+def tbs_with_validity(certificate: bytes, not_before: datetime, not_after: datetime) -> bytes:
+    """Return the TBSCertificate of ``certificate`` with another validity period, which may begin before 1950."""
+    tbs = asn1.decode_der(_Signed, certificate).content.parse(_TbsCertificate)
+    return asn1.encode_der(replace(tbs, validity=_Validity(not_before=_time(not_before), not_after=_time(not_after))))
+
+
+def tbs_with_entries(crl: bytes, sources: Iterable[bytes]) -> bytes:
+    """Return the TBSCertList of ``crl`` with the entries of the CRLs in ``sources`` instead of its own.
+
+    None of the CRLs may be empty.
+    """
+    entries = b"".join(_tbs_cert_list(source).revoked_certificates.data for source in sources)
+    return asn1.encode_der(replace(_tbs_cert_list(crl), revoked_certificates=_sequence_of(entries)))
+
+
+def first_value(encoded: bytes) -> bytes:
+    """Return the first of several concatenated values, without validating it. The library rejects trailing data."""
     if len(encoded) < 2:
         return encoded
-    length, start = _content(encoded, 0)
-    return encoded[: start + length]
+    if encoded[1] < 0x80:
+        return encoded[: 2 + encoded[1]]
+    header_length = 2 + (encoded[1] & 0x7F)  # in the long form, this byte counts the bytes of the length
+    return encoded[: header_length + int.from_bytes(encoded[2:header_length])]
 
 
-def extension(value: x509.ExtensionType, critical: bool = False) -> bytes:
-    return sequence(oid(value.oid.dotted_string), _CRITICAL if critical else b"", tlv(0x04, value.public_bytes()))
+def _tbs_cert_list(crl: bytes) -> _TbsCertList:
+    tbs: _TbsCertList = asn1.decode_der(_Signed, crl).content.parse(_TbsCertList)
+    return tbs
 
 
-def extensions(values: Extensions) -> bytes:
-    """Encode several extensions, one after the other."""
-    return b"".join([extension(value, critical) for value, critical in values])
+def _sequence_of(encoded_items: bytes) -> asn1.TLV:
+    """Wrap encoded items in a SEQUENCE without parsing them. It differs from an OCTET STRING only in its tag."""
+    return _tlv(_SEQUENCE_TAG + asn1.encode_der(encoded_items)[1:])
 
 
-def subject_key_identifier(identifier: bytes) -> bytes:
-    """Encode this extension."""
-    return sequence(_SUBJECT_KEY_IDENTIFIER, tlv(0x04, tlv(0x04, identifier)))
+def _tlv(encoded: bytes) -> asn1.TLV:
+    return asn1.decode_der(asn1.TLV, encoded)
 
 
-def to_sign(
-    serial: int, signature: bytes, issuer: bytes, begins: float, ends: float, subject: bytes, key: bytes,
-    *extensions: bytes,
-) -> bytes:  # fmt: skip
-    """Encode a TBSCertificate. ``signature``: AlgorithmIdentifier; ``key``: SubjectPublicKeyInfo; ``extensions``: from
-    ``extension``, one or several at a time; all in DER."""
-    return sequence(
-        _VERSION_3,
-        integer(serial),
-        signature,
-        issuer,
-        sequence(time(int(begins)), time(int(ends))),
-        subject,
-        key,
-        tlv(0xA3, sequence(*extensions)),
-    )
-
-
-def revoked(serial: int, seconds: int, extensions: bytes = b"") -> bytes:
-    """Encode an entry of a CRL. ``seconds``: time of revocation, since the epoch."""
-    return sequence(integer(serial), time(seconds), sequence(extensions) if extensions else b"")
-
-
-def list_to_sign(
-    signature: bytes, issuer: bytes, begins: float, ends: float, entries: bytes, extensions: bytes
-) -> bytes:
-    """Encode a TBSCertList (RFC 5280, section 5.1). ``entries``: from ``revoked``, one after the other."""
-    return sequence(
-        _VERSION_2,
-        signature,
-        issuer,
-        time(int(begins)),
-        time(int(ends)),
-        sequence(entries) if entries else b"",
-        tlv(0xA0, sequence(extensions)),
-    )
-
-
-def request_to_sign(subject: bytes, key: bytes, extensions: bytes) -> bytes:
-    """Encode a CertificationRequestInfo (RFC 2986, section 4.1). All arguments are in DER, see ``to_sign``."""
-    asked = sequence(_EXTENSION_REQUEST, tlv(SET, sequence(extensions))) if extensions else b""
-    return sequence(integer(0), subject, key, tlv(0xA0, asked))
-
-
-def signed(to_sign: bytes, signature: bytes, value: bytes) -> bytes:
-    """Encode a certificate, a signing request or a CRL. ``signature``: AlgorithmIdentifier; ``value``: the signature
-    itself."""
-    return sequence(to_sign, signature, tlv(0x03, b"\0", value))
+def _time(value: datetime) -> asn1.UTCTime | asn1.GeneralizedTime:
+    """Choose the ASN.1 type for a time (RFC 5280, section 4.1.2.5)."""
+    return asn1.UTCTime(value) if EARLIEST_UTC_TIME <= value < _FIRST_GENERALIZED_TIME else asn1.GeneralizedTime(value)

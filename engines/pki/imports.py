@@ -30,12 +30,12 @@ class ImportRoutes(Signing):
     @update("issuers/import/bundle", "config/ca")
     async def import_bundle(self, req: Request, p: BundleFields) -> Response:
         """Import CA certificates and their private keys."""
-        return await self._import(req, await run_in_thread(pem.bundle, _text(p)))
+        return await self._import(req, await pem.bundle(_text(p)))
 
     @update("issuers/import/cert")
     async def import_certificates(self, req: Request, p: BundleFields) -> Response:
         """Import CA certificates without private keys."""
-        found = await run_in_thread(pem.bundle, _text(p))
+        found = await pem.bundle(_text(p))
         if found.keys:
             raise InvalidRequest(
                 "private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle"

@@ -11,12 +11,12 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field
 from ...framework.routes import update
-from . import answers, der, pem
+from . import answers, building, pem
 from .authorities import key_identifier
-from .building import Plan
+from .building import CertificateTemplate
 from .fields import KeyFields, PathIssuer
 from .lifetimes import Lifetime, within
-from .signatures import algorithm, signed
+from .signatures import algorithm
 from .signers import (
     AuthorityFields,
     ConstraintFields,
@@ -105,7 +105,7 @@ class IntermediateRoutes(Signing):
         own = {each.oid for each, _ in extensions}
         extensions = [*extensions, *(each for each in wanted if each[0].oid not in own)]
         identifier = _identifier(p.skid) or (csr.key_identifier if p.use_csr_values else b"")
-        plan = Plan(subject, csr.key, Lifetime(valid.begins, valid.ends), extensions, identifier)
+        plan = CertificateTemplate(subject, csr.key, Lifetime(valid.begins, valid.ends), extensions, identifier)
         issued = await self.sign_plan(req.storage, authorities, issuer, plan, p.signature_bits, pss=p.use_pss)
         self.keep(req.storage, issued.serial, issued.der)
         data = answers.issued(issued, p.format, {})
@@ -132,8 +132,7 @@ class IntermediateRoutes(Signing):
             extensions.append((x509.SubjectKeyIdentifier(known), False))
         signing = await self.private_key(key)
         how = algorithm(signing, p.signature_bits, pss=p.use_pss)
-        to_sign = der.request_to_sign(subject, key.spki, der.extensions(extensions))
-        csr = await signed(signing, to_sign, how)
+        csr = await building.sign_csr(subject, extensions, signing, how)
         self.save_authorities(req.storage, authorities)
         private = answers.key(key.private, p.format, p.private_key_format) if exported == "exported" else {}
         text = answers.request(csr, p.format)

@@ -15,27 +15,26 @@ import orjson
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client
+from ...framework.offload import run_in_thread
 from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from ..external_keys import private_key
-from . import building, constraints, der, pem, subject, usages
+from . import building, constraints, name_policy, pem, subject, usages
 from .authorities import Authorities, Issuer, Key, authority_id, issued, serial_text, subject_key_identifier
-from .building import Plan
+from .building import CertificateTemplate
 from .crl import Revocation
-from .der import Extensions
 from .keypairs import PrivateKey, PublicKey, kind
 from .lifetimes import Lifetime, Mount, lifetime, within
-from .names import Names, check, host_name
+from .names import Names, host_name
 from .role import FLAGS, SIZELESS, RoleFields
-from .signatures import algorithm, signed
+from .signatures import algorithm
 from .signing_requests import SigningRequest, read
 from .store import CERTIFICATES, CRLS, REVOKED, Cluster, Store, storage_name
-from .verifier import Verifier
+from .usages import Extensions
 
 __all__ = ["Cluster", "Issued", "Issuing"]
 
@@ -70,18 +69,10 @@ class Wishes:
 
 
 class Issuing(Store):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._verifier = Verifier()
-
-    async def cleanup(self) -> None:
-        await self._verifier.close()
-        await super().cleanup()
-
     async def signing_request(self, der: bytes) -> SigningRequest:
         """Parse a signing request, and verify its signature. Raises InvalidRequest."""
         csr = read(der)
-        if not await self._verifier.is_signed(csr):
+        if not await run_in_thread(csr.is_signed):
             raise InvalidRequest(
                 "request signature invalid: the CSR was changed, or signed with another key than its own"
             )
@@ -119,7 +110,7 @@ class Issuing(Store):
         alternative = names if exclude_common_name else names.with_common_name()
         if role.enforce_hostnames:
             alternative = alternative.without_other_hosts()
-        check(
+        name_policy.check(
             alternative,
             role,
             role.allowed_domains if domains is None else domains,
@@ -127,13 +118,13 @@ class Issuing(Store):
             client.display_name if client else "",
         )
         _check_key(key, role)
-        attributes, common = _of_role(role)
+        attributes, role_extensions = _of_role(role)
         name = names.common_name
         long = len(name) > subject.LONGEST_COMMON_NAME and host_name(name) in alternative.hosts
         names = replace(names, common_name="") if long else names
-        subject_ = subject.encode(attributes, names)
-        extensions = building.alternative_names(alternative, subject_)
-        issued = await self._sign(storage, subject_, key, extensions, common, role, issuer_ref, wishes)
+        subject_ = subject.build(attributes, names)
+        extensions = [*building.alternative_names(alternative, subject_), *role_extensions]
+        issued = await self._sign(storage, subject_, key, extensions, role, issuer_ref, wishes)
         if long:
             issued.warnings.append(
                 f"The common name is only a subject alternative name: it has {len(name)} characters, but may"
@@ -157,14 +148,14 @@ class Issuing(Store):
         stand in for a missing subject, and for missing alternative names."""
         subject_, copied = csr.subject, csr.copied
         if not csr.name:
-            subject_, names = subject.encode(b"", names), names.with_common_name()
+            subject_, names = subject.build((), names), names.with_common_name()
         kinds = {extension.oid for extension, _ in copied}
         added = [*building.alternative_names(names, subject_), *_extensions(role, flags=False)]
         extensions = [*copied, *(each for each in added if each[0].oid not in kinds)]
-        return await self._sign(storage, subject_, csr.key, extensions, b"", role, issuer_ref, wishes)
+        return await self._sign(storage, subject_, csr.key, extensions, role, issuer_ref, wishes)
 
     async def _sign(
-        self, storage: View, subject: bytes, key: PublicKey, extensions: Extensions, common: bytes,
+        self, storage: View, subject: x509.Name, key: PublicKey, extensions: Extensions,
         role: RoleFields, issuer_ref: str, wishes: Any,
     ) -> Issued:  # fmt: skip
         authorities = await self.authorities(storage)
@@ -172,22 +163,29 @@ class Issuing(Store):
         valid = within(
             lifetime(wishes, role, self.lifetimes(), self.clock.time()), issuer.ends, issuer.leaf_not_after_behavior
         )
-        plan = Plan(subject, key, valid, extensions, common=common)
+        plan = CertificateTemplate(subject, key, valid, extensions)
         issued = await self.sign_plan(storage, authorities, issuer, plan, role.signature_bits, pss=role.use_pss)
         if not role.no_store:
             self.keep(storage, issued.serial, issued.der)
         return issued
 
     async def sign_plan(
-        self, storage: View, authorities: Authorities, issuer: Issuer, plan: Plan, bits: int, *, pss: bool
+        self,
+        storage: View,
+        authorities: Authorities,
+        issuer: Issuer,
+        plan: CertificateTemplate,
+        bits: int,
+        *,
+        pss: bool,
     ) -> Issued:
         """Sign the certificate in ``plan`` without storing it. ``bits`` (of the hash) and ``pss`` are for RSA keys.
         Raises InvalidRequest, also if name constraints do not allow its names."""
         key = await self.private_key(authorities.keys[issuer.key_id])
         how = algorithm(key, bits, pss=pss)
         serial = building.new_serial()
-        to_sign = building.certificate(plan, serial, issuer, await self.urls(storage, issuer.id, issuer.urls), how)
-        der_ = await signed(key, to_sign, how)
+        urls = await self.urls(storage, issuer.id, issuer.urls)
+        der_ = await building.sign_certificate(plan, serial, issuer, urls, key, how)
         limited = constraints.check(der_, issuer, authorities.parents(issuer))
         warnings = [*plan.lifetime.warnings, *building.warnings_about(plan), *limited]
         return Issued(der_, serial_text(serial), plan.lifetime, issuer, authorities.chain(issuer), warnings)
@@ -296,6 +294,6 @@ def _extensions(role: RoleFields, *, flags: bool = True) -> Extensions:
 
 
 @lru_cache(256)  # the object of a stored role stays the same until the role changes
-def _of_role(role: RoleFields) -> tuple[bytes, bytes]:
-    """Return what all certificates of a role share, in DER: a part of the subject, and extensions."""
-    return subject.attributes(vars(role)), der.extensions(_extensions(role))
+def _of_role(role: RoleFields) -> tuple[Sequence[x509.RelativeDistinguishedName], Extensions]:
+    """Return what all certificates of a role share: a part of the subject, and extensions."""
+    return subject.attributes(vars(role)), tuple(_extensions(role))

@@ -9,7 +9,6 @@ from cryptography import x509
 
 from ...framework.errors import InvalidRequest, existing
 from ...framework.messages import Request, Response
-from ...framework.offload import run_in_thread
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, read, update
 from . import answers, pem
@@ -103,7 +102,7 @@ class KeyRoutes(Signing):
     @update("keys/import")
     async def import_key(self, req: Request, p: Imported) -> Response:
         """Import one private key."""
-        found = await run_in_thread(pem.bundle, p.pem_bundle)
+        found = await pem.bundle(p.pem_bundle)
         if found.certificates or len(found.keys) != 1:
             raise InvalidRequest("only a single key can be present within the pem_bundle for importing")
         authorities = await self.authorities(req.storage)

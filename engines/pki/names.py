@@ -1,28 +1,19 @@
-"""The names that clients request for a certificate, and the check whether a role allows them.
-
-Host names are checked according to RFC 5280 and RFC 5890. A name that is neither a host nor an e-mail address can only
-be a common name, and only if the role allows it.
-"""
+"""Parses the names that clients request for a certificate. Host names follow RFC 5280 and RFC 5890."""
 
 from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import field, replace
-from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import idna
 from cryptography import x509
+from cryptography.hazmat import asn1
 
-from ...framework.cidr import address_in
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from .der import UTF8_STRING, oid, tlv
-
-if TYPE_CHECKING:
-    from .role import RoleFields
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -30,17 +21,13 @@ T = TypeVar("T")
 
 MOST_NAMES = 1000
 _LONGEST_NAME = 253
-_LABEL = r"(?!-)[a-z0-9-]{1,63}(?<!-)"
+HOST_LABEL = r"(?!-)[a-z0-9-]{1,63}(?<!-)"
 _DNS = re.compile(r"(?:\*\.)?(?:[a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}", re.IGNORECASE | re.ASCII)
-_HOST = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*", re.IGNORECASE | re.ASCII)
-_HOST_OR_GLOB = re.compile(rf"(?:[a-z0-9-]*\*[a-z0-9-]*\.)?{_LABEL}(?:\.{_LABEL})*", re.IGNORECASE | re.ASCII)
+_HOST = re.compile(rf"(?:\*\.)?{HOST_LABEL}(?:\.{HOST_LABEL})*", re.IGNORECASE | re.ASCII)
 _URI_TEXT = re.compile(r"[\x21-\x7e]+")
 _WITH_SCHEME = re.compile(r"[a-zA-Z][a-zA-Z0-9+.-]*:.")
 _OID = re.compile(r"[0-2](?:\.(?:0|[1-9][0-9]{0,38})){1,30}", re.ASCII)
 _MAILBOX = re.compile(r"[\w.!#$%&'*+/=?^`{|}~-]+", re.ASCII)
-_LOCAL = ("localhost", "*.localhost", "localdomain")
-_OTHER_NAME, _RFC822_NAME, _DNS_NAME, _URI, _IP_ADDRESS = 0xA0, 0x81, 0x82, 0x86, 0x87
-"""Tags of a GeneralName (RFC 5280, section 4.2.1.6)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +38,8 @@ class OtherName:
     value: str
 
     @property
-    def encoded(self) -> bytes:
-        return tlv(_OTHER_NAME, oid(self.oid), tlv(0xA0, tlv(UTF8_STRING, self.value.encode())))
+    def general_name(self) -> x509.OtherName:
+        return x509.OtherName(x509.ObjectIdentifier(self.oid), asn1.encode_der(self.value))
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,14 +93,14 @@ class Names:
         return bool(self.hosts or self.emails or self.addresses or self.uris or self.others)
 
     @property
-    def alternative(self) -> list[bytes]:
-        """The names for the subjectAltName extension: each GeneralName in DER."""
+    def general_names(self) -> list[x509.GeneralName]:
+        """The names for the subjectAltName extension."""
         return [
-            *[each.encoded for each in self.others],
-            *[tlv(_DNS_NAME, each.encode()) for each in self.hosts],
-            *[tlv(_RFC822_NAME, each.encode()) for each in self.emails],
-            *[tlv(_IP_ADDRESS, each.packed) for each in self.addresses],
-            *[tlv(_URI, each.encode()) for each in self.uris],
+            *(other.general_name for other in self.others),
+            *map(x509.DNSName, self.hosts),
+            *map(x509.RFC822Name, self.emails),
+            *map(x509.IPAddress, self.addresses),
+            *map(x509.UniformResourceIdentifier, self.uris),
         ]
 
 
@@ -242,120 +229,3 @@ def asked(p: Any) -> Names:
         other_names(p.other_sans), p.serial_number, tuple(getattr(p, "user_ids", ())),
         warnings=(*found.warnings, *relative),
     )  # fmt: skip
-
-
-def check(names: Names, role: RoleFields, domains: Sequence[str], uri_patterns: Sequence[str], display: str) -> None:
-    """Raise InvalidRequest for the first name that ``role`` does not allow.
-
-    ``domains`` and ``uri_patterns`` are those of the role, with templates filled in. ``display`` is the display name of
-    the token.
-    """
-    if role.require_cn and not names.common_name:
-        raise InvalidRequest(
-            'the common_name field is required, or must be provided in a CSR with "use_csr_common_name" set to true, '
-            'unless "require_cn" is set to false'
-        )
-    if names.common_name and not _common_name_allowed(names.common_name, role, domains, display):
-        raise InvalidRequest(f"common name {names.common_name[:256]} not allowed by this role")
-    for host in names.hosts:
-        if not _allowed(host, role, domains, display):
-            raise InvalidRequest(f"subject alternate name {host} not allowed by this role")
-    for email in names.emails:
-        if not _allowed(email, role, domains, display):
-            raise InvalidRequest(f"email address {email} not allowed by this role")
-    _check_addresses(names, role)
-    _check_uris(names, uri_patterns)
-    _check_others(names, role)
-    for text, patterns, what in (
-        (names.serial_number, role.allowed_serial_numbers, "serial_number {} not allowed by this role"),
-        *((each, role.allowed_user_ids, "user_id {} is not allowed by this role") for each in names.user_ids),
-    ):
-        if text and not any(fnmatchcase(text, _glob(pattern)) for pattern in patterns):
-            raise InvalidRequest(what.format(text[:128]))
-
-
-def _common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display: str) -> bool:
-    validations = role.cn_validations
-    if "disabled" in validations:
-        return True
-    if "@" in name:
-        if "email" not in validations or (not email_address(name) and role.enforce_hostnames):
-            return False
-    elif "hostname" not in validations:
-        return False
-    if name.endswith("."):
-        raise InvalidRequest(f"the common name {name[:256]} ends in a dot, which a certificate's names do not")
-    return _allowed(name, role, domains, display)
-
-
-def _allowed(name: str, role: RoleFields, domains: Sequence[str], display: str) -> bool:
-    """Return whether ``role`` allows a host name, or the host of an e-mail address."""
-    _, at, host = name.rpartition("@")
-    if not host.isascii():
-        host = host_name(host) or host
-    if role.enforce_hostnames and not _HOST_OR_GLOB.fullmatch(host) and ip_address(host) is None:
-        return False
-    if "*" in host and not at and not role.allow_wildcard_certificates:
-        return False
-    if role.allow_any_name:
-        return True
-    host, whole = host.lower(), name.lower()
-    if role.allow_localhost and _matches(host, _LOCAL, bare=True, below=role.allow_subdomains):
-        return True
-    if role.allow_token_displayname and display:
-        if whole == display.lower():
-            return True
-        if role.allow_subdomains and host.endswith("." + display.lower()):
-            return True
-    known = [domain.lower() for domain in domains]
-    if role.allow_bare_domains and at and whole in known:
-        return True
-    if _matches(host, known, bare=role.allow_bare_domains, below=role.allow_subdomains):
-        return True
-    if not role.allow_glob_domains:
-        return False
-    # Whoever asks for an e-mail address may choose what is before the @. So only a pattern with an @ is for all of it.
-    return any(fnmatchcase(whole if "@" in each else host, _glob(each)) for each in known if "*" in each)
-
-
-def _matches(host: str, domains: Iterable[str], *, bare: bool, below: bool) -> bool:
-    return any((bare and host == domain) or (below and host.endswith("." + domain)) for domain in domains if domain)
-
-
-def _glob(pattern: str) -> str:
-    """Escape ``pattern`` for fnmatch, so that only ``*`` has a special meaning."""
-    return pattern.replace("[", "[[]").replace("?", "[?]")
-
-
-def _check_addresses(names: Names, role: RoleFields) -> None:
-    if names.addresses and not role.allow_ip_sans:
-        raise InvalidRequest(
-            f"IP Subject Alternative Names are not allowed in this role, but was provided via {names.source}"
-        )
-    for address in names.addresses:
-        if role.allowed_ip_sans_cidr and not address_in(str(address), role.allowed_ip_sans_cidr):
-            raise InvalidRequest(f'the IP address "{address}" is not allowed in this role')
-
-
-def _check_uris(names: Names, patterns: Sequence[str]) -> None:
-    if names.uris and not patterns:
-        raise InvalidRequest(
-            f"URI Subject Alternative Names are not allowed in this role, but were provided via {names.source}"
-        )
-    for uri in names.uris:
-        if not any(fnmatchcase(uri, _glob(pattern)) for pattern in patterns):
-            raise InvalidRequest(
-                f"URI Subject Alternative Names were provided via {names.source} which are not valid for this role"
-            )
-
-
-def _check_others(names: Names, role: RoleFields) -> None:
-    if "*" in role.allowed_other_sans:
-        return
-    allowed = other_names(role.allowed_other_sans, "allowed_other_sans")
-    for each in names.others:
-        patterns = [one.value for one in allowed if one.oid == each.oid]
-        if not patterns:
-            raise InvalidRequest(f"other SAN OID {each.oid} not allowed by this role")
-        if not any(fnmatchcase(each.value, _glob(pattern)) for pattern in patterns):
-            raise InvalidRequest(f"other SAN {each.value[:128]} not allowed for OID {each.oid} by this role")

@@ -10,7 +10,6 @@ from typing import Annotated, Any
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import DuplicateExtension, ExtensionNotFound, OCSPNonce, ocsp
 
@@ -21,11 +20,11 @@ from ...framework.records import dataclass
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
 from ...framework.wire import parse_duration
-from ..external_keys import Outside
 from .authorities import DEFAULT, Authorities, Issuer, serial_text
-from .crl import REASONS, moment
+from .crl import REASONS
+from .der import utc_datetime
 from .keypairs import PrivateKey
-from .signatures import beside, named_algorithm
+from .signatures import named_algorithm, run_signing
 from .status import SETTINGS, Status
 from .store import AUTHORITIES, REVOKED, storage_name
 
@@ -113,9 +112,9 @@ class OcspRoutes(Status):
             cert_status=ocsp.OCSPCertStatus.UNKNOWN if subject is None
             else ocsp.OCSPCertStatus.REVOKED if revocation
             else ocsp.OCSPCertStatus.GOOD,
-            this_update=moment(now),
-            next_update=moment(now + lasts) if lasts else None,
-            revocation_time=moment(revocation.time) if revocation else None,
+            this_update=utc_datetime(now),
+            next_update=utc_datetime(now + lasts) if lasts else None,
+            revocation_time=utc_datetime(revocation.time) if revocation else None,
             revocation_reason=REASONS.get(revocation.reason) if revocation else None,
         ).responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)  # fmt: skip
         if nonce is not None:
@@ -161,10 +160,7 @@ def _nonce(request: ocsp.OCSPRequest) -> OCSPNonce | None:
 async def _signed(builder: Any, key: PrivateKey, name: str) -> bytes:
     """Return the response in DER. ``name``: of the signature algorithm."""
     how = named_algorithm(key, name)
-    if isinstance(key, RSAPrivateKey | Outside):  # always PKCS #1: the library has no PSS for OCSP responses
-        answer = await beside(key, builder.sign, key, how.hash)
-    else:
-        answer = builder.sign(key, how.hash)
+    answer = await run_signing(key, builder.sign, key, how.hash)  # the library has no PSS for OCSP responses
     raw: bytes = answer.public_bytes(Encoding.DER)
     return raw
 

@@ -14,15 +14,17 @@ from contextlib import suppress
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat import asn1
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 from pybase64 import b64decode
 
 from ...framework.errors import InvalidRequest
+from ...framework.offload import make, run_in_thread
 from ...framework.records import dataclass
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
-from .der import first, oid
+from .der import first_value
 from .keypairs import PrivateKey, check_key
 from .signing_requests import DAMAGED
 
@@ -35,7 +37,7 @@ _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*(?:-(?!----)[^-]*)*
 _HEADERS = re.compile(r"^\s*(?:[\w-]+:.*\n)+\s*\n", re.ASCII)  # RFC 1421 headers, as in old encrypted keys
 _CERTIFICATES = {"CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"}
 _REQUESTS = {"CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"}
-_CHAIN = oid("1.2.840.113549.1.7.2")
+_CHAIN = asn1.encode_der(x509.ObjectIdentifier("1.2.840.113549.1.7.2"))
 """The type of a certificate chain in PKCS #7. Windows saves it with the label of a single certificate."""
 
 
@@ -54,19 +56,29 @@ def encode(der: bytes, label: str = "CERTIFICATE") -> str:
     return f"-----BEGIN {label}-----\n{lines}\n-----END {label}-----"
 
 
-def bundle(text: str) -> Bundle:
-    """Return the certificates and private keys in ``text``. Raises InvalidRequest if any block cannot be read."""
-    certificates, keys = [], []
+async def bundle(text: str) -> Bundle:
+    """Return the certificates and the validated private keys in ``text``. Raises InvalidRequest for any bad block."""
+    certificates, keys = await run_in_thread(_parse_bundle, text)
+    for description, key in keys.items():
+        await _validate(key, description)
+    return Bundle(tuple(certificates), tuple(keys.values()))
+
+
+def _parse_bundle(text: str) -> tuple[list[x509.Certificate], dict[str, PrivateKey]]:
+    """Return the certificates in ``text``, and its unvalidated private keys by their description for errors."""
+    certificates: list[x509.Certificate] = []
+    keys: dict[str, PrivateKey] = {}
     for number, (label, der) in enumerate(_blocks(text, "provided data for import"), 1):
         if _CHAIN in der[:30]:
             certificates += _chain(der, f"chain in PEM block {number}")
         elif label in _CERTIFICATES:
             certificates.append(_certificate(der, f"certificate in PEM block {number}"))
         elif label.endswith("PRIVATE KEY"):
-            keys.append(_private_key(label, der, f"private key in PEM block {number}"))
+            description = f"private key in PEM block {number}"
+            keys[description] = _private_key(label, der, description)
         elif label != "EC PARAMETERS":
             raise InvalidRequest(f"PEM block {number} is a {label.lower()}: import takes certificates and private keys")
-    return Bundle(tuple(certificates), tuple(keys))
+    return certificates, keys
 
 
 def certificate(text: str) -> x509.Certificate:
@@ -77,8 +89,15 @@ def certificate(text: str) -> x509.Certificate:
     raise InvalidRequest("the provided PEM data has no certificate")
 
 
-def private_key(text: str) -> PrivateKey:
-    """Return the first private key in ``text``. Raises InvalidRequest."""
+async def private_key(text: str) -> PrivateKey:
+    """Return the first private key in ``text``, after validating it. Raises InvalidRequest."""
+    key = await run_in_thread(stored_private_key, text)
+    await _validate(key, "private key")
+    return key
+
+
+def stored_private_key(text: str) -> PrivateKey:
+    """Return the first private key in a ``text`` that ``private_key`` has accepted before, without validating it."""
     for label, der in _blocks(text, "provided private key"):
         if label.endswith("PRIVATE KEY"):
             return _private_key(label, der, "private key")
@@ -135,7 +154,7 @@ def _blocks(text: str, what: str, *, shortest: int = _SHORTEST) -> Iterator[tupl
             der = b64decode("".join(_HEADERS.sub("", block[2]).split()), validate=True)
         except ValueError:
             raise InvalidRequest(f"PEM block {number} of the {what} is not valid base64") from None
-        yield block[1], first(der) if block[1] == "TRUSTED CERTIFICATE" else der
+        yield block[1], first_value(der) if block[1] == "TRUSTED CERTIFICATE" else der
 
 
 def _chain(der: bytes, what: str) -> list[x509.Certificate]:
@@ -182,6 +201,13 @@ def _private_key(label: str, der: bytes, what: str) -> PrivateKey:
     if not isinstance(key, PrivateKey):
         raise InvalidRequest(f"{what} is of a kind that is not supported: use RSA, EC, Ed25519 or ML-DSA")
     check_key(key.public_key())
-    if isinstance(key, RSAPrivateKey) and not is_consistent(key):
-        raise InvalidRequest(f"{what} is damaged: its numbers do not belong together")
     return key
+
+
+async def _validate(key: PrivateKey, description: str) -> None:
+    """Raise InvalidRequest if ``key`` is an invalid RSA key. Other keys are validated when they are parsed.
+
+    Each key is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
+    """
+    if isinstance(key, RSAPrivateKey) and not await make(is_consistent, key):
+        raise InvalidRequest(f"{description} is damaged: its numbers do not belong together")

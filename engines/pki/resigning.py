@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from dataclasses import field
-from datetime import UTC, datetime
 from typing import Annotated, Any
 
 from cryptography import x509
@@ -18,13 +17,11 @@ from ...framework.routes import update
 from ...framework.wire import LIST, STRINGS, parse_duration, parse_moment
 from . import crl, der, pem
 from .crl import List
-from .der import Extensions
 from .fields import PathIssuer
 from .keypairs import check_key
 from .names import is_oid
 from .status import Status
-
-_EARLIEST = datetime(1950, 1, 1, tzinfo=UTC).timestamp()
+from .usages import Extensions
 
 
 class CrlRequest(PathIssuer):
@@ -55,16 +52,15 @@ class ResigningRoutes(Status):
         """Combine several CRLs of this issuer into one, for example from several clusters."""
         issuer = (await self.authorities(req.storage)).need_issuer(p.issuer_ref)
         key = check_key(issuer.certificate.public_key())
-        found: dict[int, bytes] = {}
+        found: dict[int, x509.RevokedCertificate] = {}
         for number, text in enumerate(p.crls, 1):
             read = pem.revocation_list(text)
             if read.issuer != issuer.certificate.subject or not read.is_signature_valid(key):
                 raise InvalidRequest(f"CRL {number} was not signed by this issuer")
-            for each in read:
-                extensions = der.extensions([(one.value, one.critical) for one in each.extensions])
-                found[each.serial_number] = der.revoked(
-                    each.serial_number, int(each.revocation_date_utc.timestamp()), extensions
-                )
+            for entry in read:
+                extensions = [(extension.value, extension.critical) for extension in entry.extensions]
+                revoked_at = entry.revocation_date_utc.timestamp()
+                found[entry.serial_number] = crl.revoked_certificate(entry.serial_number, revoked_at, extensions)
         return await self._signed_list(req, p, list(found.values()), [])
 
     @update("issuer/{issuer_ref}/sign-revocation-list", writes=False)
@@ -74,7 +70,7 @@ class ResigningRoutes(Status):
         return await self._signed_list(req, p, revoked, _extensions(p.extensions, "extensions"))
 
     async def _signed_list(
-        self, req: Request, p: CrlRequest, revoked: list[bytes], extensions: Extensions
+        self, req: Request, p: CrlRequest, revoked: list[x509.RevokedCertificate], extensions: Extensions
     ) -> dict[str, Any]:
         if p.format not in ("pem", "der"):
             raise InvalidRequest('the "format" path parameter must be "pem" or "der"')
@@ -93,7 +89,7 @@ class ResigningRoutes(Status):
         return {"crl": base64.b64encode(signed).decode() if p.format == "der" else crl.pem(signed) + "\n"}
 
 
-def _revoked(raw: Any, number: int) -> bytes:
+def _revoked(raw: Any, number: int) -> x509.RevokedCertificate:
     where = f"entry {number} of revoked_certs"
     if not isinstance(raw, Mapping):
         raise InvalidRequest(f"{where} must be an object")
@@ -107,11 +103,11 @@ def _revoked(raw: Any, number: int) -> bytes:
         raise InvalidRequest(
             f"{where}: serial_number must be hexadecimal, and revocation_time a time such as 2030-12-31T00:00:00Z"
         ) from None
-    if time < _EARLIEST:
+    if time < der.EARLIEST_UTC_TIME.timestamp():
         raise InvalidRequest(f"{where}: revocation_time must not be before 1950 (RFC 5280)")
     if serial <= 0 or serial.bit_length() > 159:
         raise InvalidRequest(f"{where}: serial_number must be positive, and at most 20 bytes long")
-    return der.revoked(serial, int(time), der.extensions(_extensions(raw.get("extensions") or [], where)))
+    return crl.revoked_certificate(serial, time, _extensions(raw.get("extensions") or [], where))
 
 
 def _extensions(raw: Any, where: str) -> Extensions:

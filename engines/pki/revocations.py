@@ -46,7 +46,7 @@ class RevocationRoutes(Status):
         """Revoke a certificate, with its private key as proof of ownership."""
         if not p.private_key:
             raise InvalidRequest("Must have private key to revoke via the /revoke-with-key path.")
-        private = pem.private_key(p.private_key)
+        private = await pem.private_key(p.private_key)
         certificate = await self._meant(req, p)
         if spki(private.public_key()) != spki(check_key(certificate.public_key())):
             raise InvalidRequest("the private key is not that of the certificate")

@@ -13,13 +13,13 @@ from ...framework.params import Field, NoParams
 from ...framework.routes import delete, update
 from . import answers, building, constraints, pem
 from .authorities import Authorities, Issuer, Key
-from .building import Plan
+from .building import CertificateTemplate
 from .fields import KeyFields, PathIssuer
 from .intermediates import path_length
 from .issuers import described_default, set_default
 from .keypairs import check_key
 from .lifetimes import Lifetime, within
-from .signatures import algorithm, signed
+from .signatures import algorithm
 from .signers import (
     AuthorityFields,
     ConstraintFields,
@@ -109,9 +109,8 @@ class RootRoutes(Signing):
         if issuer.leaf_not_after_behavior == "always_enforce_err":
             within(Lifetime(0.0, candidate.ends), issuer.ends, issuer.leaf_not_after_behavior)
         private = await self.private_key(signing)
-        how = algorithm(private)
-        to_sign = building.resigned(own, issuer, await self.urls(req.storage, issuer.id, issuer.urls), how)
-        der = await signed(private, to_sign, how)
+        urls = await self.urls(req.storage, issuer.id, issuer.urls)
+        der = await building.cross_sign(own, issuer, urls, private, algorithm(private))
         warnings = constraints.check(der, issuer, authorities.parents(issuer))
         expired = candidate.ends <= self.clock.time()
         return Response(
@@ -156,8 +155,8 @@ class RootRoutes(Signing):
         extensions = [*authority_extensions(p, most), *names]
         id_ = new_id()
         how = algorithm(private, p.signature_bits, pss=p.use_pss)
-        plan = Plan(subject, public, valid, extensions, before.identifier(key))
-        to_sign = building.certificate(plan, building.new_serial(), None, await self.urls(req.storage, id_), how)
-        der = await signed(private, to_sign, how)
+        plan = CertificateTemplate(subject, public, valid, extensions, before.identifier(key))
+        urls = await self.urls(req.storage, id_)
+        der = await building.sign_certificate(plan, building.new_serial(), None, urls, private, how)
         issuer = Issuer(id_, name, der, key.id, revocation_signature_algorithm=how.name)
         return issuer, [*valid.warnings, *building.warnings_about(plan)]

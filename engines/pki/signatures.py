@@ -5,19 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, ParamSpec, TypeVar
 
+from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.errors import InvalidRequest
 from ...framework.offload import outside, run_in_thread
 from ...framework.records import dataclass
 from ..external_keys import Outside
 from . import der
-from .keypairs import PrivateKey, PublicKey, kind
+from .keypairs import ML_DSA, PrivateKey, PublicKey, kind
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
+Builder = x509.CertificateBuilder | x509.CertificateSigningRequestBuilder | x509.CertificateRevocationListBuilder
 Hash = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
 _HASHES: dict[int, Hash] = {256: hashes.SHA256(), 384: hashes.SHA384(), 512: hashes.SHA512()}
 _OF_CURVE = {384: 384, 521: 512}
@@ -27,50 +30,29 @@ _OF_CURVE = {384: 384, 521: 512}
 class Algorithm:
     """A signature algorithm.
 
-    name         as clients know it
-    key_type     type of the keys that can use it
-    identifier   the AlgorithmIdentifier in DER (RFC 4055, 5758, 8410 and 9881)
-    hash         None if the type of key determines it
-    arguments    those of the key's ``sign`` method, after the data
+    name          its name in the API
+    key_type      type of the keys that can use it
+    hash          None for Ed25519 and ML-DSA, which have no choice of hash
+    rsa_padding   None for other keys than RSA
     """
 
     name: str
     key_type: str
-    identifier: bytes
     hash: Hash | None = None
-    arguments: tuple[Any, ...] = ()
-
-
-def _rsa(bits: int, number: int) -> Algorithm:
-    hash_ = _HASHES[bits]
-    identifier = der.rsa(f"1.2.840.113549.1.1.{number}")
-    return Algorithm(f"SHA{bits}WithRSA", "rsa", identifier, hash_, (padding.PKCS1v15(), hash_))
-
-
-def _rsa_pss(bits: int, number: int) -> Algorithm:
-    hash_ = _HASHES[bits]
-    identifier = der.pss(f"2.16.840.1.101.3.4.2.{number}", hash_.digest_size)
-    arguments = padding.PSS(padding.MGF1(hash_), hash_.digest_size), hash_
-    return Algorithm(f"SHA{bits}WithRSAPSS", "rsa", identifier, hash_, arguments)
-
-
-def _ecdsa(bits: int, number: int) -> Algorithm:
-    hash_ = _HASHES[bits]
-    identifier = der.algorithm(f"1.2.840.10045.4.3.{number}")
-    return Algorithm(f"ECDSAWithSHA{bits}", "ec", identifier, hash_, (ec.ECDSA(hash_),))
+    rsa_padding: padding.PKCS1v15 | padding.PSS | None = None
 
 
 _ALGORITHMS = {
-    each.name: each
-    for each in (
-        *(_rsa(bits, number) for bits, number in ((256, 11), (384, 12), (512, 13))),
-        *(_rsa_pss(bits, number) for bits, number in ((256, 1), (384, 2), (512, 3))),
-        *(_ecdsa(bits, number) for bits, number in ((256, 2), (384, 3), (512, 4))),
-        Algorithm("Ed25519", "ed25519", der.algorithm("1.3.101.112")),
+    entry.name: entry
+    for entry in (
+        *(Algorithm(f"SHA{bits}WithRSA", "rsa", hash_, padding.PKCS1v15()) for bits, hash_ in _HASHES.items()),
         *(
-            Algorithm(f"MLDSA{size}", "mldsa", der.algorithm(f"2.16.840.1.101.3.4.3.{number}"))
-            for size, number in ((44, 17), (65, 18), (87, 19))
+            Algorithm(f"SHA{bits}WithRSAPSS", "rsa", hash_, padding.PSS(padding.MGF1(hash_), hash_.digest_size))
+            for bits, hash_ in _HASHES.items()
         ),
+        *(Algorithm(f"ECDSAWithSHA{bits}", "ec", hash_) for bits, hash_ in _HASHES.items()),
+        Algorithm("Ed25519", "ed25519"),
+        *(Algorithm(f"MLDSA{size}", "mldsa") for size in ML_DSA),
     )
 }
 
@@ -113,20 +95,30 @@ def algorithm(key: PrivateKey | PublicKey, bits: int = 0, *, pss: bool = False) 
     return _ALGORITHMS[f"SHA{bits if bits in _HASHES else 256}WithRSA{'PSS' if pss else ''}"]
 
 
-async def signed(key: PrivateKey, to_sign: bytes, how: Algorithm) -> bytes:
-    """Like ``sign``, but use a thread if it takes long."""
-    if how.key_type == "rsa" or isinstance(key, Outside):
-        return await beside(key, sign, key, to_sign, how)
-    return sign(key, to_sign, how)
+def sign(builder: Builder, key: PrivateKey, algorithm: Algorithm) -> bytes:
+    """Sign a certificate, a CSR or a CRL, and return it in DER."""
+    return builder.sign(key, algorithm.hash, rsa_padding=algorithm.rsa_padding).public_bytes(Encoding.DER)
 
 
-async def beside(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Run ``work``, which signs with ``key``, in a thread. A slow key outside the server does not delay the others."""
+def sign_amended(template: bytes, content: bytes, key: PrivateKey, algorithm: Algorithm) -> bytes:
+    """Sign ``content``, an amended TBSCertificate or TBSCertList that the builders cannot produce, and return the
+    certificate or CRL in DER. ``template`` is the result of ``sign`` from which ``content`` was derived."""
+    arguments: tuple[Any, ...] = ()
+    if algorithm.hash is not None:
+        arguments = (algorithm.rsa_padding, algorithm.hash) if algorithm.rsa_padding else (ec.ECDSA(algorithm.hash),)
+    return der.with_signed_content(template, content, key.sign(content, *arguments))
+
+
+async def run_signing(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Run ``work``, which signs a small object with ``key``. Only RSA and external keys need a thread."""
+    if isinstance(key, Outside) or kind(key)[0] == "rsa":
+        return await run_signing_in_thread(key, work, *args, **kwargs)
+    return work(*args, **kwargs)
+
+
+async def run_signing_in_thread(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Run ``work``, which signs with ``key``, in a thread. External keys have their own thread pool, so that a slow one
+    does not delay local keys."""
     if isinstance(key, Outside):
         return await outside(work, *args, **kwargs)
     return await run_in_thread(work, *args, **kwargs)
-
-
-def sign(key: PrivateKey, to_sign: bytes, how: Algorithm) -> bytes:
-    """Sign the content of a certificate, a signing request or a CRL, and return the whole in DER."""
-    return der.signed(to_sign, how.identifier, key.sign(to_sign, *how.arguments))

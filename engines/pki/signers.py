@@ -17,7 +17,6 @@ from ...framework.wire import LIMITS, SECONDS
 from ..external_keys import public_key
 from . import building, constraints, signatures, subject, usages
 from .authorities import DEFAULT, Authorities, Issuer, Key, new_key
-from .der import Extensions
 from .fields import FormatFields, KeyFields, LifetimeFields, NameFields, SignatureFields, SubjectFields, UsageFields
 from .issuing import Issuing
 from .keypairs import check_key, generate
@@ -25,6 +24,7 @@ from .lifetimes import Lifetime, lifetime
 from .names import Names, asked
 from .role import RoleFields
 from .store import URLS, new_id
+from .usages import Extensions
 
 NO_URLS = (
     "This mount hasn't configured any authority information access (AIA) fields; this may make it harder for systems to"
@@ -158,8 +158,8 @@ def check_name(kind_: str, name: str, taken: dict[str, str], own_id: str = "") -
 
 def subject_of(
     p: AuthorityFields, known: Iterable[x509.Name], default: Names = NO_NAMES, above: Iterable[Issuer] | None = None
-) -> tuple[bytes, Extensions]:
-    """Return the requested subject in DER, and the extension with its alternative names.
+) -> tuple[x509.Name, Extensions]:
+    """Return the requested subject, and the extension with its alternative names.
 
     ``known`` are names that the authority already has. If it keeps one, every byte stays the same, because clients
     written in Go compare them. OpenSSL and Vault encode names differently.
@@ -175,12 +175,13 @@ def subject_of(
         common_name=names.common_name or default.common_name,
         serial_number=names.serial_number or default.serial_number,
     )
-    same = (each.public_bytes() for each in known if subject.is_asked(each, vars(p), names))
-    encoded = next(same, b"") or subject.encode(subject.attributes(vars(p)), names)
+    subject_name = next((name for name in known if name.rdns and subject.is_asked(name, vars(p), names)), None)
+    if subject_name is None:
+        subject_name = subject.build(subject.attributes(vars(p)), names)
     if above is not None and not p.exclude_cn_from_sans:
         more = names.with_common_name()
         names = names if constraints.forbidding(more, above) else more
-    return encoded, building.alternative_names(names, encoded)
+    return subject_name, building.alternative_names(names, subject_name)
 
 
 def warnings_about(p: AuthorityFields) -> list[str]:

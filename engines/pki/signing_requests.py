@@ -9,20 +9,24 @@ from typing import Any, cast
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat import asn1
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from .der import UTF8_STRING, Extensions, integer
+from .der import csr_with_version_0, signed_content
 from .keypairs import PublicKey, check_key
 from .names import Address, Names, OtherName, alternative_names, plain, unique, uris
+from .usages import Extensions
 
 DAMAGED = (
     ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType,
 )  # fmt: skip
 _DAMAGED = "certificate request could not be parsed: it is damaged, or no PKCS #10"
+_UTF8_STRING_TAG = b"\x0c"
+_MAX_OTHER_NAME_BYTES = 127
 
 _OF_ISSUER = (
     x509.BasicConstraints, x509.SubjectKeyIdentifier, x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess,
@@ -44,20 +48,21 @@ class SigningRequest:
     name: x509.Name
 
     @property
-    def subject(self) -> bytes:
-        """The subject in DER. Raises InvalidRequest if its text has an unsupported encoding."""
+    def subject(self) -> x509.Name:
+        """The subject, for copying into a certificate. Raises InvalidRequest if it cannot be encoded again."""
         try:
-            return self.name.public_bytes()
+            self.name.public_bytes()
         except DAMAGED:
             raise InvalidRequest(_DAMAGED) from None
+        return self.name
 
     def is_signed(self) -> bool:
         """Return whether the signature is valid. Raises InvalidRequest if its algorithm is not supported.
 
-        ``csr.is_signature_valid`` would parse the key again.
+        Unlike ``csr.is_signature_valid``, this tells an unsupported algorithm from a wrong signature, and works for
+        requests whose version ``read`` had to correct.
         """
-        csr, key, begin = self.csr, cast(Any, self.key), _header(self.der)
-        signed = self.der[begin : begin + len(csr.tbs_certrequest_bytes)]  # with the version that it really has
+        csr, key, signed = self.csr, cast(Any, self.key), signed_content(self.der)
         try:
             how = csr.signature_algorithm_parameters
             more = () if how is None else (how,) if isinstance(how, ec.ECDSA) else (how, csr.signature_hash_algorithm)
@@ -133,10 +138,11 @@ class SigningRequest:
 
 
 def _other_name(name: x509.OtherName) -> OtherName:
-    raw = name.value
-    if len(raw) < 2 or raw[0] != UTF8_STRING or raw[1] != len(raw) - 2:
-        raise InvalidRequest("only utf8 other SANs of up to 127 bytes are supported in a CSR")
-    return OtherName(name.type_id.dotted_string, raw[2:].decode(errors="replace"))
+    """Return the text of an otherName. Raises InvalidRequest unless it is a short UTF8String."""
+    value = asn1.decode_der(asn1.TLV, name.value)
+    if value.tag_bytes != _UTF8_STRING_TAG or len(value.data) > _MAX_OTHER_NAME_BYTES:
+        raise InvalidRequest(f"only utf8 other SANs of up to {_MAX_OTHER_NAME_BYTES} bytes are supported in a CSR")
+    return OtherName(name.type_id.dotted_string, bytes(value.data).decode(errors="replace"))
 
 
 def read(der: bytes) -> SigningRequest:
@@ -148,22 +154,10 @@ def read(der: bytes) -> SigningRequest:
         try:
             csr = x509.load_der_x509_csr(der)
         except x509.InvalidVersion:  # certbot before 1.29 (Ubuntu 22.04) and many Ruby programs send 2
-            csr = x509.load_der_x509_csr(_with_version_0(der))
+            csr = x509.load_der_x509_csr(csr_with_version_0(der))
         key, name = check_key(csr.public_key()), csr.subject
         with suppress(ValueError):
             len(csr.extensions)
     except DAMAGED:
         raise InvalidRequest(_DAMAGED) from None
     return SigningRequest(der, csr, key, name)
-
-
-def _with_version_0(der: bytes) -> bytes:
-    """Replace version 2 with 0, the only valid one. It is the first field of the signed part."""
-    begin = _header(der)
-    begin += _header(der[begin:])
-    return der[:begin] + der[begin:].replace(integer(2), integer(0), 1)
-
-
-def _header(der: bytes) -> int:
-    """The number of bytes before the content of a value: its tag and its length."""
-    return 2 + (der[1] & 0x7F if der[1] & 0x80 else 0)

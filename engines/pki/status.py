@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any
 
 import orjson
+from cryptography import x509
 
 from ...framework.engine import Context
 from ...framework.errors import CaveauError, InvalidRequest
@@ -29,7 +30,7 @@ from . import crl
 from .authorities import CRL_SIGNING, Authorities, Issuer
 from .crl import List
 from .issuing import Issuing
-from .signatures import beside, named_algorithm
+from .signatures import named_algorithm, run_signing_in_thread
 from .store import CRLS, REVOKED_BY
 
 _log = logging.getLogger(__name__)
@@ -133,11 +134,11 @@ class Status(Issuing):
             whole = await storage.get(place + WHOLE) or b""
             new = await run_in_thread(crl.since, whole, int(state[WHOLE]["begins"]) - _LATE, revoked)
         else:
-            entries = await _encoded(revoked)
+            entries = await _entries(revoked)
             found = List(state["number"] - 1, now, ends, entries, deltas=urls.delta_crl_distribution_points)
             built[WHOLE] = await self.sign_list(authorities, issuer, found)
             state[WHOLE] = {"number": state["number"] - 1, "begins": now, "ends": ends}
-        found = List(state["number"], now, ends, await _encoded(new), state[WHOLE]["number"])
+        found = List(state["number"], now, ends, await _entries(new), state[WHOLE]["number"])
         built[DELTA] = await self.sign_list(authorities, issuer, found)
         state |= {DELTA: {"number": state["number"], "begins": now, "ends": ends}, "settings": _followed(settings)}
 
@@ -156,7 +157,7 @@ class Status(Issuing):
         signer = self.crl_signer(authorities, issuer)
         key = await self.private_key(authorities.keys[signer.key_id])
         how = named_algorithm(key, signer.revocation_signature_algorithm)
-        return await beside(key, crl.sign, found, signer, key, how)
+        return await run_signing_in_thread(key, crl.sign, found, signer, key, how)
 
     def crl_signer(self, authorities: Authorities, issuer: Issuer) -> Issuer:
         """Return ``issuer`` or another issuer of the same authority that may sign CRLs; raises CannotSign."""
@@ -174,9 +175,9 @@ class Status(Issuing):
         return await storage.list(f"{REVOKED_BY}{issuer.authority}/")
 
 
-async def _encoded(revoked: Sequence[str]) -> list[bytes]:
-    """Return the entries of a CRL in DER, while other requests run in between. They would wait longer for a thread that
-    does this, because it keeps the interpreter to itself."""
+async def _entries(revoked: Sequence[str]) -> list[x509.RevokedCertificate]:
+    """Build the entries of a CRL, yielding to other requests in between. A thread would delay those requests more,
+    because it would hold the GIL."""
     entries, slices = [], Slices()
     for name in revoked:
         entries.append(crl.entry(name))

@@ -1,26 +1,25 @@
-"""The subject of a certificate in DER. Its parts have the order and the form that they have in Vault."""
+"""The subject of a certificate. Its parts have the order and the form that they have in Vault."""
 
 from __future__ import annotations
 
 import re
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from cryptography import x509
+from cryptography.x509.oid import NameOID
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from . import der
 from .names import Names
 
-EMPTY = der.sequence()
-
 # ``cryptography`` counts bytes instead of characters, and warns whenever it reads a long name.
 warnings.filterwarnings("ignore", "Attribute's length must be", UserWarning)
 
 _PRINTABLE = re.compile(r"[A-Za-z0-9 '()+,./:=?-]*")
-_LONGEST = 1024  # characters of a value
+_MAX_VALUE_LENGTH = 1024  # characters
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,19 +27,26 @@ class _Part:
     """A kind of attribute. ``most``: number of characters that it may have, and ``printable``: whether it is a
     PrintableString (RFC 5280, appendix A)."""
 
-    oid: bytes
+    oid: x509.ObjectIdentifier
     most: int
     printable: bool = False
 
-    def encode(self, values: Iterable[str], what: str) -> bytes:
-        """Encode a RelativeDistinguishedName. Raises InvalidRequest, whose message calls a value ``what``."""
-        encoded = []
-        for value in values:
-            if len(value) > _LONGEST:
-                raise InvalidRequest(f"{what} has {len(value)} characters, but may have only {_LONGEST}")
-            kind = der.PRINTABLE_STRING if self.printable and _PRINTABLE.fullmatch(value) else der.UTF8_STRING
-            encoded.append(der.sequence(self.oid, der.tlv(kind, value.encode())))
-        return der.tlv(der.SET, *sorted(set(encoded))) if encoded else b""
+    def rdns(self, values: Iterable[str], field: str) -> list[x509.RelativeDistinguishedName]:
+        """Return one RDN with all distinct ``values``, or none if there are no values. Raises InvalidRequest."""
+        distinct = dict.fromkeys(values)
+        for value in distinct:
+            if len(value) > _MAX_VALUE_LENGTH:
+                raise InvalidRequest(f"{field} has {len(value)} characters, but may have only {_MAX_VALUE_LENGTH}")
+        return [x509.RelativeDistinguishedName(map(self._attribute, distinct))] if distinct else []
+
+    def _attribute(self, value: str) -> x509.NameAttribute[str]:
+        """Return the attribute for ``value``, even if RFC 5280 forbids the value: ``warnings_about`` reports that."""
+        if self.printable and not _PRINTABLE.fullmatch(value):
+            return der.nonconforming_attribute(self.oid, value, printable=False)
+        try:
+            return x509.NameAttribute(self.oid, value)
+        except ValueError:  # the length of a country or a common name
+            return der.nonconforming_attribute(self.oid, value, printable=self.printable)
 
     def problem(self, value: str) -> str:
         """Return what RFC 5280 says against a value; empty if it allows the value."""
@@ -52,43 +58,45 @@ class _Part:
 
 
 _FIELDS = {
-    "country": _Part(der.oid("2.5.4.6"), 2, printable=True),
-    "province": _Part(der.oid("2.5.4.8"), 128),
-    "locality": _Part(der.oid("2.5.4.7"), 128),
-    "street_address": _Part(der.oid("2.5.4.9"), 128),
-    "postal_code": _Part(der.oid("2.5.4.17"), 40),
-    "organization": _Part(der.oid("2.5.4.10"), 64),
-    "ou": _Part(der.oid("2.5.4.11"), 64),
+    "country": _Part(NameOID.COUNTRY_NAME, 2, printable=True),
+    "province": _Part(NameOID.STATE_OR_PROVINCE_NAME, 128),
+    "locality": _Part(NameOID.LOCALITY_NAME, 128),
+    "street_address": _Part(NameOID.STREET_ADDRESS, 128),
+    "postal_code": _Part(NameOID.POSTAL_CODE, 40),
+    "organization": _Part(NameOID.ORGANIZATION_NAME, 64),
+    "ou": _Part(NameOID.ORGANIZATIONAL_UNIT_NAME, 64),
 }
 LONGEST_COMMON_NAME = 64
 _NAMES = {
-    "common_name": _Part(der.oid("2.5.4.3"), LONGEST_COMMON_NAME),
-    "serial_number": _Part(der.oid("2.5.4.5"), 64, printable=True),
-    "user_ids": _Part(der.oid("0.9.2342.19200300.100.1.1"), 256),  # RFC 4524
+    "common_name": _Part(NameOID.COMMON_NAME, LONGEST_COMMON_NAME),
+    "serial_number": _Part(NameOID.SERIAL_NUMBER, 64, printable=True),
+    "user_ids": _Part(NameOID.USER_ID, 256),  # RFC 4524
 }
 _PARTS = {**_FIELDS, **_NAMES}
 
 
-def attributes(fields: Mapping[str, Any]) -> bytes:
-    """Encode the parts of a subject that are in fields such as ``country``. Raises InvalidRequest.
+def attributes(fields: Mapping[str, Any]) -> Sequence[x509.RelativeDistinguishedName]:
+    """Return the parts of a subject that are in fields such as ``country``. Raises InvalidRequest.
 
     ``fields`` are those of a request or a role, by name. Other fields are ignored.
     """
-    return b"".join(part.encode(filter(None, fields[name]), name) for name, part in _FIELDS.items())
+    return tuple(rdn for name, part in _FIELDS.items() for rdn in part.rdns(filter(None, fields[name]), name))
 
 
 def is_asked(name: x509.Name, fields: Mapping[str, Any], names: Names) -> bool:
     """Return whether ``name`` has exactly the parts in ``fields`` and ``names``, in any order and encoding."""
     asked = {(part.oid, value) for field, part in _FIELDS.items() for value in fields[field] if value}
     asked |= {(_NAMES[field].oid, getattr(names, field)) for field in ("common_name", "serial_number")}
-    return {(der.oid(each.oid.dotted_string), each.value) for each in name} == {each for each in asked if each[1]}
+    return {(each.oid, each.value) for each in name} == {each for each in asked if each[1]}
 
 
-def encode(attributes: bytes, names: Names) -> bytes:
-    """Encode a subject with ``attributes`` and the parts that are in ``names``. Raises InvalidRequest."""
+def build(attributes: Sequence[x509.RelativeDistinguishedName], names: Names) -> x509.Name:
+    """Build a subject with ``attributes`` and the parts that are in ``names``. Raises InvalidRequest."""
     values = (("common_name", names.common_name), ("serial_number", names.serial_number),
               *(("user_ids", each) for each in names.user_ids))  # fmt: skip
-    return der.sequence(attributes, *(_NAMES[name].encode([value], name) for name, value in values if value))
+    return x509.Name(
+        [*attributes, *(rdn for name, value in values if value for rdn in _NAMES[name].rdns([value], name))]
+    )
 
 
 def warnings_about(fields: Mapping[str, Any]) -> list[str]:

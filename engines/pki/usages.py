@@ -1,9 +1,9 @@
-"""What a certificate may be used for: keyUsage, extendedKeyUsage and certificatePolicies (RFC 5280, section 4.2.1)."""
+"""X.509 extensions: lists of them, and keyUsage, extendedKeyUsage and certificatePolicies (RFC 5280, section 4.2.1)."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
@@ -13,6 +13,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Eku
 
 from ...framework.errors import InvalidRequest
 from .names import is_oid
+
+Extensions = Sequence[tuple[x509.ExtensionType, bool]]
+"""Pairs of an extension and whether it is critical."""
 
 KEY_USAGES = {
     "digitalsignature": "digital_signature", "contentcommitment": "content_commitment",
@@ -39,6 +42,11 @@ EXTENDED = {
     "microsoftcommercialcodesigning": x509.ObjectIdentifier("1.3.6.1.4.1.311.2.1.22"),
     "microsoftkernelcodesigning": x509.ObjectIdentifier("1.3.6.1.4.1.311.61.1.1"),
 }
+
+
+def extension_list(extensions: Extensions) -> list[x509.Extension[x509.ExtensionType]]:
+    """Convert extensions for the constructor of a builder. Calling ``add_extension`` for each takes quadratic time."""
+    return [x509.Extension(value.oid, critical, value) for value, critical in extensions]
 
 
 @lru_cache(256)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from ...framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
+from ...framework.offload import run_in_thread
 from ...framework.storage import View
 from .issuers import Issuer, Issuers
 from .keys import parse_private
@@ -22,7 +23,7 @@ _KNOWN = {*RoleFields.specs, "allowed_user_key_types_lengths", "name", "role_ver
 
 
 async def adopt(engine: Ssh, old: OldMount, new: NewMount) -> None:
-    issuers = _issuers(old, new)
+    issuers = await _issuers(old, new)
 
     async def save(storage: View) -> None:
         engine.save_issuers(storage, issuers)
@@ -45,13 +46,14 @@ async def adopt(engine: Ssh, old: OldMount, new: NewMount) -> None:
     await new.run(engine.setup)
 
 
-def _issuers(old: OldMount, new: NewMount) -> Issuers:
+async def _issuers(old: OldMount, new: NewMount) -> Issuers:
     """OpenBao has several issuers, and Vault one. Old versions have its keys as texts."""
     found: dict[str, Issuer] = {}
     for id_ in old.names("config/issuer/"):
         with reported(new, f"issuer/{id_}"):
             stored = old.json(f"config/issuer/{id_}")
-            found[id_] = Issuer(id_, stored["name"], stored["public_key"], parse_private(stored["private_key"]))
+            key = await run_in_thread(parse_private, stored["private_key"])
+            found[id_] = Issuer(id_, stored["name"], stored["public_key"], key)
     if found:
         default = (old.json("config/issuers") or {}).get("default") or ""
         return Issuers(found, default if default in found else "")
@@ -61,7 +63,7 @@ def _issuers(old: OldMount, new: NewMount) -> Issuers:
             for name, older in (("private", "config/ca_bundle"), ("public", "public_key"))
         )
         if private:
-            only = Issuer(str(uuid.uuid4()), "", public, parse_private(private))
+            only = Issuer(str(uuid.uuid4()), "", public, await run_in_thread(parse_private, private))
             return Issuers({only.id: only}, only.id)
     return Issuers()
 

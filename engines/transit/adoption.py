@@ -34,7 +34,7 @@ async def adopt(engine: Keys, old: OldMount, new: NewMount) -> None:
     for place in old.keys(POLICIES):
         name = place.removeprefix(POLICIES)
         with reported(new, f"keys/{name}"):
-            key = _key(old, new, name, old.json(place))
+            key = await _key(old, new, name, old.json(place))
             if name == _OLD_WRAPPING_KEY:
                 await new.put(WRAPPING_KEY, key.latest.material)
                 continue
@@ -48,7 +48,7 @@ async def adopt(engine: Keys, old: OldMount, new: NewMount) -> None:
     await new.run(engine.setup)
 
 
-def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) -> Key:
+async def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) -> Key:
     """Raises InvalidRequest if the key cannot be taken over."""
     kind = policy.get("type") or 0
     if kind == _EXTERNAL or (old.is_vault and kind == _VAULT_MANAGED):
@@ -72,7 +72,7 @@ def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) -> Key
             entry["convergent_version"] = CONVERGENT
         if outdated:
             new.leave(f"keys/{name}", "what it encrypts gets other ciphertexts than before; the old ones decrypt")
-    key = archive.parse(policy, archived)
+    key = await archive.parse(policy, archived)
     return key.changed(name=name, restore_info=archive.info_of(policy.get("restore_info")))
 
 

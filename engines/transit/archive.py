@@ -21,6 +21,8 @@ from cryptography.x509 import load_der_x509_certificate
 from ...framework.base64text import decode
 from ...framework.clock import parse_rfc3339, rfc3339, utc_rfc3339
 from ...framework.errors import InvalidRequest
+from ...framework.offload import make, run_in_thread
+from ..rsa_keys import is_consistent
 from . import text
 from .key import CONVERGENT, COUNTER_HMAC, HKDF_SHA256, Key, PublicKey, Version, public_text
 from .keytypes import KEY_TYPES, KeyType, pkcs8
@@ -80,29 +82,37 @@ def dump(key: Key) -> str:
     return text.encode(json.dumps(whole, separators=(",", ":")).encode())
 
 
-def load(backup: str) -> Key:
-    """Parse a backup. Raises InvalidRequest, also if its parts are inconsistent.
-
-    This takes milliseconds for each version. ``backup`` is untrusted input.
-    """
-    raw = decode(backup)
+async def load(backup: str) -> Key:
+    """Parse and validate a backup, which is untrusted input. Raises InvalidRequest."""
+    policy, archived = await run_in_thread(_decode_backup, backup)
     try:
-        archive = json.loads(raw)
-        policy, archived = archive["policy"], (archive.get("archived_keys") or {}).get("keys")
-    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
-        raise InvalidRequest("the backup cannot be read") from None
-    try:
-        return parse(policy, archived or [])
+        return await parse(policy, archived or [])
     except InvalidRequest as problem:
         raise InvalidRequest(f"the backup cannot be restored: {problem}") from None
 
 
-def parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> Key:
-    """The key with these settings and versions. Raises InvalidRequest if they are damaged or inconsistent."""
+def _decode_backup(backup: str) -> tuple[Any, Any]:
+    """Return the policy and the archived versions in a backup, without validating them. Raises InvalidRequest."""
+    raw = decode(backup)
     try:
-        return _parse(policy, archived)
+        archive = json.loads(raw)
+        return archive["policy"], (archive.get("archived_keys") or {}).get("keys")
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        raise InvalidRequest("the backup cannot be read") from None
+
+
+async def parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> Key:
+    """Build the key with these settings and versions. Raises InvalidRequest if they are damaged or inconsistent."""
+    try:
+        key = await run_in_thread(_parse, policy, archived)
     except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError):  # may quote a secret
         raise InvalidRequest("it is damaged") from None
+    # Each version is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
+    for version in key.versions.values():
+        private = version.private if version.material and key.type.family == "rsa" else None
+        if isinstance(private, rsa.RSAPrivateKey) and not await make(is_consistent, private):
+            raise InvalidRequest("the halves of a pair do not go together")
+    return key
 
 
 def _parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> Key:
@@ -175,11 +185,11 @@ def _entry(**known: Any) -> dict[str, Any]:
 
 
 def _dump_version(version: Version) -> dict[str, Any]:
-    make = {"": _dump_symmetric, "ed25519": _dump_ed25519, "ecdsa": _dump_ecdsa, "rsa": _dump_rsa}[version.type.family]
+    dumpers = {"": _dump_symmetric, "ed25519": _dump_ed25519, "ecdsa": _dump_ecdsa, "rsa": _dump_rsa}
     return _entry(
         hmac_key=text.encode(version.hmac_key), time=version.created, creation_time=int(parse_rfc3339(version.created)),
         convergent_version=version.convergent, certificate_chain=[*map(text.encode, version.certificates)] or None,
-        **make(version),
+        **dumpers[version.type.family](version),
     )  # fmt: skip
 
 
@@ -276,10 +286,9 @@ def _load_rsa(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKe
     if not entry.get("rsa_key"):
         return b"", key
     d, (p, q) = numbers["D"], numbers["Primes"]
-    # This replaces OpenSSL's check, which takes a tenth of a second. It checks everything except that p and q are
-    # prime.
-    if p * q != public.n or (public.e * d - 1) % (p - 1) or (public.e * d - 1) % (q - 1) or not 1 < d < public.n:
+    if p * q != public.n or not 1 < d < public.n:
         raise InvalidRequest("the halves of a pair do not go together")
     crt = rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q)
+    # ``parse`` validates the key. See ``rsa_keys`` for why that does not happen here.
     private = rsa.RSAPrivateNumbers(p, q, d, *crt, public).private_key(unsafe_skip_rsa_key_validation=True)
     return pkcs8(private), None

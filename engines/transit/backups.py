@@ -55,7 +55,7 @@ class BackupRoutes(Keys):
         """Restore a key from a backup, under its original name or a new one."""
         if not p.backup:
             raise InvalidRequest("'backup' must be supplied")
-        key = await run_in_thread(archive.load, p.backup)
+        key = await archive.load(p.backup)
         name = p.name or key.name
         if "/" in name:
             raise InvalidRequest("key names cannot be paths")

@@ -16,7 +16,8 @@ from ....framework.storage import ReadView, View
 from ....framework.wire import LIST
 from ..issuing import Wishes
 from ..lifetimes import lifetime
-from ..names import Names, addresses, check
+from ..name_policy import check
+from ..names import Names, addresses
 from ..role import RoleFields
 from .exchange import Call, Exchange, Signed, missing, resource
 from .problems import AlreadyReplaced, Problem, RejectedIdentifier, UnsupportedIdentifier

@@ -38,7 +38,7 @@ def described(request: SigningRequest) -> dict[str, Any]:
         "IPAddresses": [str(each) for each in named(x509.IPAddress)],
         "PublicKeyAlgorithm": _KEYS[kind(request.key)[0]],
         "Raw": csr.public_bytes(Encoding.DER),
-        "RawSubject": request.subject,
+        "RawSubject": request.subject.public_bytes(),
         "RawSubjectPublicKeyInfo": spki(request.key),
         "RawTBSCertificateRequest": csr.tbs_certrequest_bytes,
         "Signature": csr.signature,

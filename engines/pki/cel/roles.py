@@ -16,7 +16,7 @@ from ....framework.params import Field, PageParams, Params
 from ....framework.routes import delete, list_, patch, read, update
 from ....framework.wire import SECONDS
 from .. import answers, pem
-from ..building import Plan
+from ..building import CertificateTemplate
 from ..intermediates import path_length
 from ..issuing import Issued, Issuing, Wishes
 from ..keypairs import PublicKey, generate
@@ -142,7 +142,9 @@ class CelRoutes(CelEngine, Issuing):
         for each, _ in found:
             if isinstance(each, x509.BasicConstraints) and each.ca:
                 path_length(issuer.certificate, -1 if each.path_length is None else each.path_length)
-        plan = Plan(subject, key, within(valid, issuer.ends, issuer.leaf_not_after_behavior), found, identifier)
+        plan = CertificateTemplate(
+            subject, key, within(valid, issuer.ends, issuer.leaf_not_after_behavior), found, identifier
+        )
         bits = int(output.get("signature_bits", 0))
         issued = await self.sign_plan(req.storage, authorities, issuer, plan, bits, pss=output.get("use_pss", False))
         if not output.get("no_store"):

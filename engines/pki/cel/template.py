@@ -12,8 +12,8 @@ from cryptography import x509
 
 from ....framework.errors import InvalidRequest
 from .. import building, subject, usages
-from ..der import Extensions
 from ..names import Names, addresses, alternative_names, is_oid, uris
+from ..usages import Extensions
 
 Values = Mapping[str, Any]
 """A message. Fields without a value are missing; bytes are in base64, and some numbers are texts."""
@@ -28,8 +28,8 @@ _SET_ELSEWHERE = {
 }  # fmt: skip
 
 
-def subject_and_names(template: Values) -> tuple[bytes, Extensions]:
-    """Return the subject in DER, and the extension with the alternative names."""
+def subject_and_names(template: Values) -> tuple[x509.Name, Extensions]:
+    """Return the subject, and the extension with the alternative names."""
     asked: Values = template.get("Subject", {})
     attributes = {field: asked.get(name, []) for name, field in _SUBJECT.items()}
     found = alternative_names([*template.get("DNSNames", ()), *template.get("EmailAddresses", ())])
@@ -40,8 +40,8 @@ def subject_and_names(template: Values) -> tuple[bytes, Extensions]:
         asked.get("CommonName", ""), found.hosts, found.emails, (*found.addresses, *given),
         uris([*map(_url, template.get("URIs", ()))]), serial_number=asked.get("SerialNumber", ""),
     )  # fmt: skip
-    encoded = subject.encode(subject.attributes(attributes), names)
-    return encoded, building.alternative_names(names, encoded)
+    subject_name = subject.build(subject.attributes(attributes), names)
+    return subject_name, building.alternative_names(names, subject_name)
 
 
 def extensions(template: Values) -> Extensions:

@@ -72,7 +72,7 @@ def certificate(data) -> x509.Certificate:
 async def pki(mount):
     made = Mounted(mount(Pki))
     yield made
-    await made.engine.cleanup()  # on a busy machine, it may have started a process to verify requests
+    await made.engine.cleanup()
 
 
 @pytest.fixture

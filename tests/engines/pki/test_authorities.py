@@ -7,9 +7,10 @@ from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network
 
 import pytest
-from caveau.engines.pki import Pki, der, pem
+from caveau.engines.pki import Pki, pem
 from caveau.framework.engine import Context
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.tests.engines.pki import raw_der
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -602,9 +603,9 @@ def with_other_signature(text):
     """Return the certificate with the signature (r, -s), which is as valid as (r, s) and needs no private key."""
     original = x509.load_pem_x509_certificate(text.encode())
     r, s = decode_dss_signature(original.signature)
-    algorithm = der.tlv(0x30, der.oid(original.signature_algorithm_oid.dotted_string))
-    signature = der.tlv(0x03, b"\0" + encode_dss_signature(r, ec.SECP256R1().group_order - s))
-    return pem.encode(der.tlv(0x30, original.tbs_certificate_bytes, algorithm, signature))
+    algorithm = raw_der.tlv(0x30, raw_der.oid(original.signature_algorithm_oid.dotted_string))
+    signature = raw_der.tlv(0x03, b"\0" + encode_dss_signature(r, ec.SECP256R1().group_order - s))
+    return pem.encode(raw_der.tlv(0x30, original.tbs_certificate_bytes, algorithm, signature))
 
 
 async def test_an_issuer_is_recognized_with_another_signature(server):

@@ -1,116 +1,141 @@
-"""Certificates put together in DER are what the library would have made."""
+"""Names, dates and large CRLs that the builders of ``cryptography`` cannot produce alone."""
 
 from __future__ import annotations
 
-import datetime
+import time
+from datetime import UTC, datetime
 from ipaddress import ip_address
 
 import pytest
-from caveau.engines.pki import building, der, subject
-from caveau.engines.pki.authorities import key_identifier, spki
+from caveau.engines.pki import building, crl, der, subject
+from caveau.engines.pki.authorities import Issuer, key_identifier, spki
 from caveau.engines.pki.keypairs import generate
 from caveau.engines.pki.names import Names, OtherName
-from caveau.engines.pki.signatures import algorithm, sign, signed
+from caveau.engines.pki.signatures import algorithm
+from caveau.tests.rsa_keys import RSA
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509 import ocsp
 from cryptography.x509.oid import NameOID
 
+from .conftest import certificate
+from .raw_der import oid, sequence, tlv
+
 NAME = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "ü" * 32)])
+UTF8_STRING, PRINTABLE_STRING, UTC_TIME, GENERALIZED_TIME, SET = 0x0C, 0x13, 0x17, 0x18, 0x31
+KEY_TYPES = [("rsa", {}), ("rsa", {"pss": True, "bits": 512}), ("ec", {}), ("ed25519", {}), ("mldsa", {})]
+
+
+async def key_of(key_type):
+    return RSA if key_type == "rsa" else await generate(key_type, 0)
+
+
+async def self_signed(key, options, not_before, not_after):
+    lifetime = building.Lifetime(not_before.timestamp(), not_after.timestamp())
+    template = building.CertificateTemplate(NAME, key.public_key(), lifetime, [(x509.BasicConstraints(True, 3), True)])
+    return await building.sign_certificate(template, 5, None, building.Urls(), key, algorithm(key, **options))
+
+
+@pytest.mark.parametrize(("key_type", "options"), KEY_TYPES)
+@pytest.mark.parametrize(
+    ("years", "encoded"),
+    [
+        ((1, 2049), (tlv(GENERALIZED_TIME, b"00010101000000Z"), tlv(UTC_TIME, b"490101000000Z"))),
+        ((1949, 2050), (tlv(GENERALIZED_TIME, b"19490101000000Z"), tlv(GENERALIZED_TIME, b"20500101000000Z"))),
+        ((1950, 9999), (tlv(UTC_TIME, b"500101000000Z"), tlv(GENERALIZED_TIME, b"99990101000000Z"))),
+    ],
+    ids=["year 1", "1949", "1950"],
+)
+async def test_validity_periods(key_type, options, years, encoded):
+    key = await key_of(key_type)
+    raw = await self_signed(key, options, *(datetime(year, 1, 1, tzinfo=UTC) for year in years))
+    root = x509.load_der_x509_certificate(raw)
+    root.verify_directly_issued_by(root)
+    assert sequence(*encoded) in root.tbs_certificate_bytes
+    assert (root.subject, root.serial_number) == (NAME, 5)
+    identifier = root.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value.digest
+    assert identifier == key_identifier(spki(key.public_key()))
+
+
+async def test_dates_after_2038_with_a_32_bit_time_t(ca, monkeypatch):
+    def overflow(*_):
+        raise OverflowError("timestamp out of range for platform time_t")
+
+    class Datetime32(datetime):
+        fromtimestamp = utcfromtimestamp = overflow
+
+    for module in (building, crl, der):
+        monkeypatch.setattr(module, "datetime", Datetime32, raising=False)
+    monkeypatch.setattr(time, "gmtime", overflow)
+    root = certificate(await ca.root(ttl=0, not_after="2100-01-01T00:00:00Z"))
+    assert root.not_valid_after_utc == datetime(2100, 1, 1, tzinfo=UTC)
+
+    await ca.post("config/crl", expiry="876000h", ocsp_expiry="876000h")
+    assert x509.load_der_x509_crl(await ca.raw("crl")).next_update_utc.year > 2038
+    request = ocsp.OCSPRequestBuilder().add_certificate(root, root, hashes.SHA256()).build()
+    response = await ca.engine._respond(ca.view, request.public_bytes(Encoding.DER))
+    assert ocsp.load_der_ocsp_response(response.body).next_update_utc.year > 2038
 
 
 @pytest.mark.parametrize(
-    ("kind", "bits", "options"),
+    ("field", "attribute", "value", "tag"),
     [
-        ("rsa", 2048, {}),
-        ("rsa", 2048, {"pss": True, "bits": 512}),
-        ("ec", 256, {}),
-        ("ec", 521, {}),
-        ("ed25519", 0, {}),
+        ("country", NameOID.COUNTRY_NAME, "DE", PRINTABLE_STRING),
+        ("country", NameOID.COUNTRY_NAME, "Germany", PRINTABLE_STRING),
+        ("country", NameOID.COUNTRY_NAME, "Ö", UTF8_STRING),
+        ("serial_number", NameOID.SERIAL_NUMBER, "7_a", UTF8_STRING),
+        ("common_name", NameOID.COMMON_NAME, "ü" * 64, UTF8_STRING),
     ],
 )
-async def test_the_same_as_the_library(kind, bits, options):
-    key = await generate(kind, bits)
-    how, public = algorithm(key, **options), spki(key.public_key())
-    begins, ends = (datetime.datetime(year, 7, 8, 9, 10, 11, tzinfo=datetime.UTC) for year in (2049, 2050))
-    extensions = [
-        (x509.SubjectKeyIdentifier(key_identifier(public)), False),
-        (x509.BasicConstraints(True, 3), True),
-        (x509.SubjectAlternativeName([x509.DNSName(f"{n}.example.com") for n in range(3000)]), False),
-    ]
-    subject = NAME.public_bytes()
-    encoded = [der.extension(*each) for each in extensions]
-    times = begins.timestamp(), ends.timestamp()
-    to_sign = der.to_sign((1 << 158) + 5, how.identifier, subject, *times, subject, public, *encoded)
-    made = x509.load_der_x509_certificate(await signed(key, to_sign, how))
-    made.verify_directly_issued_by(made)
-    builder = (
-        x509.CertificateBuilder().subject_name(NAME).issuer_name(NAME).public_key(key.public_key())
-        .serial_number((1 << 158) + 5).not_valid_before(begins).not_valid_after(ends)
-    )  # fmt: skip
-    for extension, critical in extensions:
-        builder = builder.add_extension(extension, critical)
-    expected = builder.sign(key, how.hash, rsa_padding=how.arguments[0] if kind == "rsa" else None)
-    assert made.tbs_certificate_bytes == expected.tbs_certificate_bytes
-    assert made.signature_algorithm_oid == expected.signature_algorithm_oid
-    identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key()).digest
-    assert made.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value.digest == identifier
-    assert x509.load_pem_x509_certificate(made.public_bytes(Encoding.PEM)) == made
+async def test_subjects_that_rfc_5280_or_the_library_reject(pki, field, attribute, value, tag):
+    root = certificate(await pki.root(**{field: value}))
+    await pki.post("roles/any", allow_any_name=True, key_type="ec")
+    leaf = certificate(await pki.issue())
+    leaf.verify_directly_issued_by(root)
+    assert tlv(SET, sequence(oid(attribute.dotted_string), tlv(tag, value.encode()))) in leaf.tbs_certificate_bytes
 
 
-async def test_a_signing_request_is_the_same_as_that_of_the_library():
-    key = await generate("ed25519", 0)
-    how, extension = algorithm(key), (x509.BasicConstraints(True, None), True)
-    builder = x509.CertificateSigningRequestBuilder(NAME)
-    for extensions, expected in (([], builder), ([extension], builder.add_extension(*extension))):
-        to_sign = der.request_to_sign(NAME.public_bytes(), spki(key.public_key()), der.extensions(extensions))
-        assert sign(key, to_sign, how) == expected.sign(key, None).public_bytes(Encoding.DER)
-
-
-def test_names_are_encoded_as_the_library_does():
+def test_order_of_names():
     names = Names(
         "ü" * 32, ("a.example.com", "b.example.com"), ("me@example.com",),
         (ip_address("192.0.2.1"), ip_address("2001:db8::1")), ("spiffe://a/b",), (OtherName("1.2.3", "ü"),),
         "7-a", ("u",),
     )  # fmt: skip
     fields = {"country": ["DE"], "organization": ["Bücher", "Bücher", "B"], "ou": [""], "locality": [], "province": []}
-    encoded = subject.encode(subject.attributes({**fields, "street_address": [], "postal_code": []}), names)
-    oid = NameOID
-    assert encoded == x509.Name([
+    name = subject.build(subject.attributes({**fields, "street_address": [], "postal_code": []}), names)
+    assert name.public_bytes() == x509.Name([
         x509.RelativeDistinguishedName(x509.NameAttribute(*part) for part in parts) for parts in (
-            [(oid.COUNTRY_NAME, "DE")], [(oid.ORGANIZATION_NAME, "Bücher"), (oid.ORGANIZATION_NAME, "B")],
-            [(oid.COMMON_NAME, "ü" * 32)], [(oid.SERIAL_NUMBER, "7-a")], [(oid.USER_ID, "u")],
+            [(NameOID.COUNTRY_NAME, "DE")], [(NameOID.ORGANIZATION_NAME, "Bücher"), (NameOID.ORGANIZATION_NAME, "B")],
+            [(NameOID.COMMON_NAME, "ü" * 32)], [(NameOID.SERIAL_NUMBER, "7-a")], [(NameOID.USER_ID, "u")],
         )
     ]).public_bytes()  # fmt: skip
-    ((extension, critical),) = building.alternative_names(names, encoded)
+    ((extension, critical),) = building.alternative_names(names, name)
     assert not critical
     assert extension.public_bytes() == x509.SubjectAlternativeName([
-        x509.OtherName(x509.ObjectIdentifier("1.2.3"), "ü".encode().join((b"\x0c\x02", b""))),
+        x509.OtherName(x509.ObjectIdentifier("1.2.3"), tlv(UTF8_STRING, "ü".encode())),
         x509.DNSName("a.example.com"), x509.DNSName("b.example.com"), x509.RFC822Name("me@example.com"),
         x509.IPAddress(ip_address("192.0.2.1")), x509.IPAddress(ip_address("2001:db8::1")),
         x509.UniformResourceIdentifier("spiffe://a/b"),
     ]).public_bytes()  # fmt: skip
 
 
-@pytest.mark.parametrize("dotted", ["1.2.840.10045.4.3.2", "2.999.1", "0.39", "2.5.29.17", "1.3.6.1.4.1.99999999999.0"])
-def test_object_identifiers(dotted):
-    usage = x509.ExtendedKeyUsage([x509.ObjectIdentifier(dotted)])
-    assert usage.public_bytes() == der.sequence(der.oid(dotted))
+@pytest.mark.parametrize(("key_type", "options"), KEY_TYPES)
+@pytest.mark.parametrize("count", [0, 3, 4, 6, 7])
+async def test_a_crl_encoded_in_chunks_equals_one_encoded_whole(monkeypatch, key_type, options, count):
+    key = await key_of(key_type)
+    begins, ends = datetime(2049, 12, 31, tzinfo=UTC), datetime(2050, 1, 2, tzinfo=UTC)
+    issuer = Issuer("", "", await self_signed(key, options, begins, ends))
+    entries = [crl.entry(f"{number << 150:x}.{number << 30}{'.4' * (number % 2)}") for number in range(1, count + 1)]
+    contents = crl.List(7, begins.timestamp(), ends.timestamp(), entries)
+    whole = x509.load_der_x509_crl(crl.sign(contents, issuer, key, algorithm(key, **options)))
+    monkeypatch.setattr(crl, "_ENTRIES_PER_CHUNK", 3)
+    chunked = x509.load_der_x509_crl(crl.sign(contents, issuer, key, algorithm(key, **options)))
+    assert chunked.tbs_certlist_bytes == whole.tbs_certlist_bytes
+    assert chunked.is_signature_valid(key.public_key())
+    assert [entry.serial_number >> 150 for entry in chunked] == list(range(1, count + 1))
 
 
-@pytest.mark.parametrize("revoked", [0, 3])
-async def test_a_crl_is_the_same_as_that_of_the_library(revoked):
-    key = await generate("ed25519", 0)
-    how, reason = algorithm(key), x509.CRLReason(x509.ReasonFlags.superseded)
-    begins = datetime.datetime(2049, 12, 31, 23, tzinfo=datetime.UTC)
-    ends = begins + datetime.timedelta(days=1)
-    entries = [der.revoked(1 << n * 50, int(begins.timestamp()), der.extension(reason)) for n in range(revoked)]
-    to_sign = der.list_to_sign(
-        how.identifier, NAME.public_bytes(), begins.timestamp(), ends.timestamp(), b"".join(entries),
-        der.extension(x509.CRLNumber(7)),
-    )  # fmt: skip
-    builder = x509.CertificateRevocationListBuilder().issuer_name(NAME).last_update(begins).next_update(ends)
-    builder = builder.add_extension(x509.CRLNumber(7), critical=False)
-    for n in range(revoked):
-        entry = x509.RevokedCertificateBuilder().serial_number(1 << n * 50).revocation_date(begins)
-        builder = builder.add_revoked_certificate(entry.add_extension(reason, critical=False).build())
-    assert sign(key, to_sign, how) == builder.sign(key, None).public_bytes(Encoding.DER)
+@pytest.mark.parametrize("serial", [0, (1 << 160) - 1])
+def test_nonconforming_serial_numbers_can_be_revoked(serial):
+    assert crl.entry(f"{serial:x}.1700000000").serial_number == serial

@@ -7,8 +7,8 @@ import base64
 import ipaddress
 
 import pytest
-from caveau.engines.pki import der
 from caveau.framework.errors import InvalidRequest
+from caveau.tests.engines.pki import raw_der
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -238,10 +238,10 @@ async def test_a_common_name_without_checks_does_not_become_a_host_that_the_role
 async def test_requests_with_a_repeated_extension_or_an_unknown_version_are_refused(ca):
     twice = [x509.UnrecognizedExtension(x509.ObjectIdentifier(f"1.2.3.{each}"), b"\5\0") for each in (4, 5)]
     content = x509.load_pem_x509_csr(csr(extensions=twice).encode()).tbs_certrequest_bytes
-    for old, new in ((der.oid("1.2.3.5"), der.oid("1.2.3.4")), (der.integer(0), der.integer(5))):
+    for old, new in ((raw_der.oid("1.2.3.5"), raw_der.oid("1.2.3.4")), (raw_der.integer(0), raw_der.integer(5))):
         changed = content.replace(old, new, 1)
         signature = KEY.sign(changed, ec.ECDSA(hashes.SHA256()))
-        text = base64.b64encode(der.signed(changed, der.algorithm("1.2.840.10045.4.3.2"), signature)).decode()
+        text = base64.b64encode(raw_der.signed(changed, raw_der.algorithm("1.2.840.10045.4.3.2"), signature)).decode()
         for path in ("sign/any", "sign-verbatim"):
             with pytest.raises(InvalidRequest, match="could not be parsed"):
                 await ca.post(path, csr=f"-----BEGIN CERTIFICATE REQUEST-----{text}-----END CERTIFICATE REQUEST-----")

@@ -7,7 +7,6 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from caveau.engines.pki import Pki
-from caveau.engines.pki.der import algorithm, oid, sequence, tlv
 from caveau.engines.pki.pem import encode
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.rsa_keys import RSA
@@ -18,6 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 
 from .conftest import Mounted
+from .raw_der import algorithm, oid, sequence, tlv
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 NAME = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "a.example.com")])

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from caveau.engines.pki import der, signing_requests
+from caveau.engines.pki import signing_requests
 from caveau.framework.errors import InvalidRequest
+from caveau.tests.engines.pki import raw_der
 from caveau.tests.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -50,7 +51,7 @@ def test_the_version_that_older_clients_send(rsa_key):
     csr = x509.load_der_x509_csr(request(rsa_key, hashes.SHA256()))
     signed = csr.tbs_certrequest_bytes.replace(b"\x02\x01\x00", b"\x02\x01\x02", 1)
     signature = rsa_key.sign(signed, padding.PKCS1v15(), hashes.SHA256())
-    check(der.sequence(signed, der.rsa("1.2.840.113549.1.1.11"), der.tlv(0x03, b"\0", signature)))
+    check(raw_der.signed(signed, raw_der.algorithm("1.2.840.113549.1.1.11", b"\5\0"), signature))
 
 
 def check(raw: bytes) -> None:
@@ -66,6 +67,13 @@ def test_names_that_are_no_uris():
     read = signing_requests.read(csr.public_bytes(Encoding.DER))
     with pytest.raises(InvalidRequest, match="not a valid URI"):
         _ = read.names
+
+
+def test_unknown_signature_algorithm():
+    raw = request(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+    changed = raw.replace(raw_der.oid("1.2.840.10045.4.3.2"), raw_der.oid("1.2.840.10045.4.3.127"))
+    with pytest.raises(InvalidRequest, match="unsupported signature algorithm"):
+        signing_requests.read(changed).is_signed()
 
 
 def test_unsupported_key():

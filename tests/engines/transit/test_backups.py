@@ -9,7 +9,7 @@ import json
 import pytest
 from caveau.engines.transit.keytypes import KEY_TYPES
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.tests.rsa_keys import RSA
+from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
@@ -257,7 +257,11 @@ async def test_with_anything_anywhere_a_backup_is_restored_or_refused(transit, t
                 assert (await transit("read", "keys/copy")).data["name"] == "copy"
 
 
+COMPOSITE = RSA_WITH_COMPOSITE_FACTOR.private_numbers()
 RSA_DAMAGE = {
+    "factor not prime": lambda key: key.update(
+        N=COMPOSITE.public_numbers.n, D=COMPOSITE.d, Primes=[COMPOSITE.p, COMPOSITE.q]
+    ),
     "one prime": lambda key: key.update(Primes=[key["N"]]),
     "prime 1": lambda key: key.update(Primes=[1, key["N"]]),
     "primes swapped for others": lambda key: key.update(Primes=[key["Primes"][0] + 2, key["Primes"][1]]),

@@ -3,8 +3,8 @@ from __future__ import annotations
 import base64
 
 import pytest
-from caveau.engines.pki.der import tlv
 from caveau.tests.engines.pki.acme.client import b64, csr, new_key
+from caveau.tests.engines.pki.raw_der import tlv
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
