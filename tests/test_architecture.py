@@ -28,7 +28,6 @@ PRIVATE_IN_PYTHON = {"_Hash", "_asdict", "_asyncio_future_blocking", "_current_f
 """Of the standard library; event loops and the like may use them."""
 USERS_OF_PRIVATE_PARTS = {
     "aiohttp": "server/http/aiohttp_parser.py",
-    "nacl": "engines/transit/sodium.py",
     "pysyncobj": "storage/raft/consensus/pysyncobj_adapter.py",
 }
 """The only module that uses undocumented parts of each library. It tries them: see ``framework/library_parts.py``."""

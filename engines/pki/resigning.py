@@ -20,6 +20,7 @@ from .crl import List
 from .fields import PathIssuer
 from .keypairs import check_key
 from .names import is_oid
+from .signing_requests import DAMAGED
 from .status import Status
 from .usages import Extensions
 
@@ -57,10 +58,10 @@ class ResigningRoutes(Status):
             read = pem.revocation_list(text)
             if read.issuer != issuer.certificate.subject or not read.is_signature_valid(key):
                 raise InvalidRequest(f"CRL {number} was not signed by this issuer")
-            for entry in read:
-                extensions = [(extension.value, extension.critical) for extension in entry.extensions]
-                revoked_at = entry.revocation_date_utc.timestamp()
-                found[entry.serial_number] = crl.revoked_certificate(entry.serial_number, revoked_at, extensions)
+            try:
+                found |= {entry.serial_number: _copy_entry(entry) for entry in read}
+            except DAMAGED:
+                raise InvalidRequest(f"CRL {number} has an entry with a malformed extension") from None
         return await self._signed_list(req, p, list(found.values()), [])
 
     @update("issuer/{issuer_ref}/sign-revocation-list", writes=False)
@@ -87,6 +88,12 @@ class ResigningRoutes(Status):
         found = List(p.crl_number, now, now + lasts, revoked, p.delta_crl_base_number, extensions=extensions)
         signed = await self.sign_list(authorities, authorities.need_issuer(p.issuer_ref), found)
         return {"crl": base64.b64encode(signed).decode() if p.format == "der" else crl.pem(signed) + "\n"}
+
+
+def _copy_entry(entry: x509.RevokedCertificate) -> x509.RevokedCertificate:
+    """Copy an entry of a parsed CRL into a form that the builder can always encode."""
+    extensions = [(extension.value, extension.critical) for extension in entry.extensions]
+    return crl.revoked_certificate(entry.serial_number, entry.revocation_date_utc.timestamp(), extensions)
 
 
 def _revoked(raw: Any, number: int) -> x509.RevokedCertificate:

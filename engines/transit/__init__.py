@@ -1,8 +1,9 @@
 """The transit secrets engine: encryption as a service, with named keys that stay in the server.
 
-``keytypes`` defines the types of keys, and ``key`` a named key with its versions and settings. ``store`` saves and
-finds keys, and ``keys`` has the routes to create and change them. ``encryption`` creates and decrypts ciphertexts, and
-``cipher`` has the routes for that. ``transit`` combines all routes into the engine.
+``keytypes`` defines the key types, and ``named_key`` a key with its versions and settings. ``store`` loads and saves
+keys. ``encryption``, ``signing``, ``key_wrapping``, ``key_material`` and ``backup_format`` implement the operations,
+and ``batch`` and ``batch_fast_path`` apply them to many inputs. The other modules have the routes, which ``transit``
+combines into the engine.
 """
 
 from .transit import Transit

@@ -10,12 +10,13 @@ import secrets
 from typing import Any
 
 import orjson
+from pybase64 import b64encode_as_string
 
 from ...framework.adoption import NewMount, OldMount, reported
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.storage import View
-from . import archive, text
+from . import archive
 from .imports import WRAPPING_KEY
 from .key import CONVERGENT, Key
 from .store import CACHE, POLICIES, SETTINGS, Keys
@@ -82,4 +83,4 @@ def _complete(entry: dict[str, Any]) -> None:
         return  # the place of a version that does not exist
     if entry.get("time") in (None, archive.NEVER):
         entry["time"] = rfc3339(entry.get("creation_time") or 0)
-    entry["hmac_key"] = entry.get("hmac_key") or text.encode(secrets.token_bytes(_HMAC_SIZE))
+    entry["hmac_key"] = entry.get("hmac_key") or b64encode_as_string(secrets.token_bytes(_HMAC_SIZE))

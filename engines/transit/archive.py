@@ -17,13 +17,13 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509 import load_der_x509_certificate
+from pybase64 import b64encode_as_string
 
 from ...framework.base64text import decode
 from ...framework.clock import parse_rfc3339, rfc3339, utc_rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.offload import make, run_in_thread
 from ..rsa_keys import is_consistent
-from . import text
 from .key import CONVERGENT, COUNTER_HMAC, HKDF_SHA256, Key, PublicKey, Version, public_text
 from .keytypes import KEY_TYPES, KeyType, pkcs8
 from .material import check_pair, check_size
@@ -79,7 +79,7 @@ def dump(key: Key) -> str:
         "soft_deleted": key.soft_deleted,
     }
     whole = {"policy": policy, "archived_keys": {"keys": archived}}
-    return text.encode(json.dumps(whole, separators=(",", ":")).encode())
+    return b64encode_as_string(json.dumps(whole, separators=(",", ":")).encode())
 
 
 async def load(backup: str) -> Key:
@@ -187,8 +187,8 @@ def _entry(**known: Any) -> dict[str, Any]:
 def _dump_version(version: Version) -> dict[str, Any]:
     dumpers = {"": _dump_symmetric, "ed25519": _dump_ed25519, "ecdsa": _dump_ecdsa, "rsa": _dump_rsa}
     return _entry(
-        hmac_key=text.encode(version.hmac_key), time=version.created, creation_time=int(parse_rfc3339(version.created)),
-        convergent_version=version.convergent, certificate_chain=[*map(text.encode, version.certificates)] or None,
+        hmac_key=b64encode_as_string(version.hmac_key), time=version.created, creation_time=int(parse_rfc3339(version.created)),
+        convergent_version=version.convergent, certificate_chain=[*map(b64encode_as_string, version.certificates)] or None,
         **dumpers[version.type.family](version),
     )  # fmt: skip
 
@@ -214,7 +214,7 @@ def _load_version(type_: KeyType, entry: Mapping[str, Any], *, convergent: bool,
 
 
 def _dump_symmetric(version: Version) -> dict[str, Any]:
-    return {"key": text.encode(version.material)}
+    return {"key": b64encode_as_string(version.material)}
 
 
 def _load_symmetric(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, None]:
@@ -230,7 +230,7 @@ def _dump_ed25519(version: Version) -> dict[str, Any]:
     private = version.private
     assert isinstance(private, Ed25519PrivateKey)
     return {
-        "key": text.encode(private.private_bytes_raw() + private.public_key().public_bytes_raw()),
+        "key": b64encode_as_string(private.private_bytes_raw() + private.public_key().public_bytes_raw()),
         "public_key": public,
     }
 

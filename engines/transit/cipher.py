@@ -7,6 +7,8 @@ import secrets
 from functools import partial
 from typing import Annotated, Any
 
+from pybase64 import b64encode_as_string
+
 from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.messages import NOT_ASKED, Request, Response, with_warning
@@ -18,11 +20,10 @@ from ...framework.wire import INT
 from . import batch, bulk
 from .encryption import sealer
 from .external import opened, thread
-from .key import Key
+from .key import BAD_CONTEXT, Key, versioned
 from .keys import KeyRoutes
 from .keytypes import EXTERNAL, key_type
 from .store import KeyName
-from .text import BAD_CONTEXT, encode, versioned
 
 _NO_PLAINTEXT, _NO_CIPHERTEXT = "missing plaintext to encrypt", "missing ciphertext to decrypt"
 _OLD_PADDING = "pkcs1v15"
@@ -80,7 +81,7 @@ class CipherRoutes(KeyRoutes):
         if key is NOT_ASKED:
             key = await self.find(req.storage, p.name)
         if p.batch_input is not None:
-            if key is not None and (answer := await bulk.encrypted(key, p.batch_input)):
+            if key is not None and (answer := await bulk.encrypt(key, p.batch_input)):
                 return answer
             batch.require(p.batch_input, "plaintext", _NO_PLAINTEXT)
             derived = _have_contexts(p.batch_input)
@@ -104,7 +105,7 @@ class CipherRoutes(KeyRoutes):
             raise InvalidRequest(_NO_CIPHERTEXT)
         key = await opened(await self.need(req.storage, p.name), self.context.system)
         if p.batch_input is not None:
-            if answer := await bulk.decrypted(key, p.batch_input):
+            if answer := await bulk.decrypt(key, p.batch_input):
                 return answer
             batch.require(p.batch_input, "ciphertext", _NO_CIPHERTEXT)
             return await batch.answer(
@@ -113,7 +114,7 @@ class CipherRoutes(KeyRoutes):
             )  # fmt: skip
         arguments = key, p.ciphertext, p.context, p.associated_data, p.padding_scheme
         plaintext = await thread(key.type)(decrypt, *arguments) if key.type.slow else decrypt(*arguments)
-        return _padded({"plaintext": encode(plaintext)}, key, p.padding_scheme)
+        return _padded({"plaintext": b64encode_as_string(plaintext)}, key, p.padding_scheme)
 
     @update("rewrap/{name}", writes=False)
     async def rewrap(self, req: Request, p: Rewrap) -> Response | dict[str, Any]:
@@ -149,7 +150,7 @@ class CipherRoutes(KeyRoutes):
         decode(p.context, BAD_CONTEXT)
         made = secrets.token_bytes(p.bits // 8)
         told = await self._encrypt(key, made, p)
-        result = {**told, "plaintext": encode(made)} if p.plaintext == "plaintext" else told
+        result = {**told, "plaintext": b64encode_as_string(made)} if p.plaintext == "plaintext" else told
         return _padded(result, key, p.padding_scheme)
 
     async def _encrypt(self, key: Key, plaintext: bytes, p: Encrypt | DataKey) -> dict[str, Any]:
@@ -250,7 +251,7 @@ def _encrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
 def _decrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
     text = batch.text
     sealed, context, data = text(item, "ciphertext"), text(item, "context"), text(item, "associated_data")
-    return {"plaintext": encode(decrypt(key, sealed, context, data, text(item, "padding_scheme")))}
+    return {"plaintext": b64encode_as_string(decrypt(key, sealed, context, data, text(item, "padding_scheme")))}
 
 
 def _rewrap_item(key: Key, item: batch.Item) -> dict[str, Any]:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
+from pybase64 import b64encode_as_string
 
 from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import Request
 from ...framework.params import Field, Params
 from ...framework.routes import read
 from ...framework.wire import INT, NUMBER_OR_WORD
-from . import material, text, wrapping
+from . import material, wrapping
 from .key import Key, Version
 from .keytypes import EXTERNAL
 from .store import KeyName, Keys
@@ -78,7 +79,7 @@ class ExportRoutes(Keys):
         if not isinstance(recipient, RSAPublicKey):
             raise InvalidRequest("unsupported key type in use; must be a rsa key")
         return _answer(source, {
-            str(number): text.encode(wrapping.wrap(version.material, recipient, padding))
+            str(number): b64encode_as_string(wrapping.wrap(version.material, recipient, padding))
             for number, version in _chosen(source, p.version).items()
             if version.material  # an imported public key has no private key to wrap
         })  # fmt: skip

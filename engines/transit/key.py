@@ -28,6 +28,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_der_private_key,
     load_der_public_key,
 )
+from pybase64 import b64encode_as_string
 
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
@@ -41,6 +42,8 @@ from .keytypes import EXTERNAL, KEY_TYPES, KeyType, pair_type
 
 PrivateKey = RSAPrivateKey | EllipticCurvePrivateKey | Ed25519PrivateKey
 PublicKey = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
+
+BAD_CONTEXT = "failed to base64-decode context"
 
 CONVERGENT = 3
 """How new versions of convergent keys compute nonces: HMAC-SHA256 of the plaintext, with a derived key."""
@@ -324,6 +327,11 @@ _SHOWN = (
     "auto_rotate_period", "derived", "exportable", "allow_plaintext_backup", "deletion_allowed", "soft_deleted",
     "imported_key",
 )  # fmt: skip
+
+
+def versioned(number: int, raw: bytes) -> str:
+    """Encode a ciphertext or a MAC for the API: base64, prefixed with the key version. ``Key.split`` reverses this."""
+    return f"vault:v{number}:{b64encode_as_string(raw)}"
 
 
 def public_text(key: PublicKey) -> str:

@@ -14,10 +14,9 @@ from ...framework.routes import delete, list_, read, update
 from ...framework.storage import View
 from ...framework.wire import SECONDS
 from .external import look_up
-from .key import Key, Version
+from .key import BAD_CONTEXT, Key, Version
 from .keytypes import EXTERNAL, HMAC_SIZES, KeyType, key_type
 from .store import POLICIES, KeyName, Keys
-from .text import BAD_CONTEXT
 
 SHORTEST_PERIOD = 3600  # seconds
 

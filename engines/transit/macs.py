@@ -1,23 +1,56 @@
-"""``hmac/`` and ``cmac/``."""
+"""``hmac/`` and ``cmac/``: HMAC (RFC 2104), which every key supports, and AES-CMAC (NIST SP 800-38B)."""
 
 from __future__ import annotations
 
+import hmac
 from functools import partial
 from typing import Annotated, Any
 
+from cryptography.hazmat.primitives.ciphers.algorithms import AES
+from cryptography.hazmat.primitives.cmac import CMAC
+
+from ...framework import tools
 from ...framework.base64text import decode_input
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.offload import run_in_thread
 from ...framework.params import Field
 from ...framework.routes import update
-from ...framework.tools import OFF_LOOP
 from ...framework.wire import INT
 from . import batch
-from .key import Key
-from .mac import cmac_of, hmac_of
+from .key import Key, versioned
 from .store import KeyName, Keys
-from .text import versioned
+
+HASHES = {"sha1": "sha1", **tools.HASHES}
+"""Hash functions for HMACs, with their names in ``hashlib``."""
+
+_MIN_CMAC_BYTES, _MAX_CMAC_BYTES = 4, 16
+"""Length of a CMAC in bytes. Shorter codes are easier to guess (SP 800-38B appendix A)."""
+
+
+def hmac_of(key: bytes, data: bytes, hash_name: str) -> bytes:
+    """The HMAC of ``data``. Raises InvalidRequest."""
+    name = HASHES.get(hash_name)
+    if name is None:
+        raise InvalidRequest(
+            "algorithm cannot be none" if hash_name == "none" else f'invalid hash algorithm "{hash_name[:64]}"'
+        )
+    return hmac.digest(key, data, name)
+
+
+def cmac_of(key: bytes, data: bytes, length: int) -> bytes:
+    """The first ``length`` bytes of the CMAC of ``data``; all 16 if ``length`` is 0. Raises InvalidRequest."""
+    length = length or _MAX_CMAC_BYTES
+    if not _MIN_CMAC_BYTES <= length <= _MAX_CMAC_BYTES:
+        raise InvalidRequest(f"mac_length must be between {_MIN_CMAC_BYTES} and {_MAX_CMAC_BYTES} bytes")
+    cmac = CMAC(AES(key))
+    cmac.update(data)
+    return cmac.finalize()[:length]
+
+
+def same(one: bytes, other: bytes) -> bool:
+    """Compare two codes in constant time."""
+    return hmac.compare_digest(one, other)
 
 
 class MacParams(KeyName, batch.BatchParams):
@@ -80,7 +113,7 @@ async def _single(p: MacParams, what: str, one: Any) -> dict[str, Any]:
     if "input" not in p.given:
         raise InvalidRequest(f"missing input for {what}")
     data = decode_input(p.input)
-    answer: dict[str, Any] = await run_in_thread(one, data) if len(data) > OFF_LOOP else one(data)
+    answer: dict[str, Any] = await run_in_thread(one, data) if len(data) > tools.OFF_LOOP else one(data)
     return answer
 
 

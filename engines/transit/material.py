@@ -15,11 +15,11 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
     load_pem_public_key,
 )
+from pybase64 import b64encode_as_string
 
 from ...framework.errors import InvalidRequest
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
-from . import text
 from .key import PrivateKey, PublicKey, Version
 from .keytypes import HMAC_SIZES, KeyType, pair_label, pkcs8
 
@@ -85,7 +85,7 @@ def exported(version: Version, kind: str, format_: str) -> str:
     if kind == "hmac-key" or not family:
         if format_ not in ("", "raw"):
             raise InvalidRequest("unknown format for HMAC key; supported values are `` or `raw`")
-        return text.encode(version.hmac_key if kind == "hmac-key" else version.material)
+        return b64encode_as_string(version.hmac_key if kind == "hmac-key" else version.material)
     if format_ == "raw" and family != "ed25519":
         name = family.removesuffix("dsa")
         raise InvalidRequest(f"unknown key format for {name} key; supported values are ``, `der`, or `pem`")
@@ -98,16 +98,16 @@ def exported(version: Version, kind: str, format_: str) -> str:
 
 def _public(key: PublicKey, format_: str) -> str:
     if isinstance(key, Ed25519PublicKey) and format_ in ("", "raw"):
-        return text.encode(key.public_bytes_raw())
+        return b64encode_as_string(key.public_bytes_raw())
     if format_ == "der":
-        return text.encode(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
+        return b64encode_as_string(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
     return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
 
 def _private(key: PrivateKey, format_: str) -> str:
     if format_ == "der":
-        return text.encode(pkcs8(key))
+        return b64encode_as_string(pkcs8(key))
     if isinstance(key, Ed25519PrivateKey) and format_ in ("", "raw"):
-        return text.encode(key.private_bytes_raw() + key.public_key().public_bytes_raw())
+        return b64encode_as_string(key.private_bytes_raw() + key.public_key().public_bytes_raw())
     form = PrivateFormat.PKCS8 if format_ == "pem" else PrivateFormat.TraditionalOpenSSL
     return key.private_bytes(Encoding.PEM, form, NoEncryption()).decode()

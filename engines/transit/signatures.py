@@ -15,11 +15,10 @@ from ...framework.tools import OFF_LOOP
 from . import batch, bulk
 from .encryption import NO_CONTEXT
 from .external import opened, thread
-from .key import Key, PrivateKey, Version, public_text
+from .key import BAD_CONTEXT, Key, PrivateKey, Version, public_text
 from .keytypes import KeyType
 from .signing import Scheme, scheme
 from .store import KeyName, Keys
-from .text import BAD_CONTEXT
 
 _DERIVED_KEPT = 64  # contexts for each version of a key
 _SLOW_CURVES = ("ecdsa-p384", "ecdsa-p521")
@@ -82,7 +81,7 @@ class SignRoutes(Keys):
 
     async def _sign(self, key: Key, how: Scheme, p: Sign) -> Response | dict[str, Any]:
         if p.batch_input is not None:
-            if not how.jws and (answer := await bulk.signed(key, p.key_version, p.batch_input)):
+            if not how.jws and (answer := await bulk.sign(key, p.key_version, p.batch_input)):
                 return answer
             work = partial(_sign_item, key, how, p.key_version)
             return await batch.answer(p.batch_input, work, failure={"key_version": 0}, thread=thread(key.type))

@@ -18,13 +18,13 @@ from cryptography.hazmat.primitives.asymmetric.utils import (
     decode_dss_signature,
     encode_dss_signature,
 )
+from pybase64 import b64encode_as_string
 
 from ...framework.base64text import decode, decode_unpadded, for_url
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ..external_keys import Outside, digest
 from .key import PrivateKey, PublicKey
-from .text import encode
 
 HASHES: dict[str, hashes.HashAlgorithm] = {
     "sha1": hashes.SHA1(),  # noqa: S303  # Vault has it; policies keep it out by the path
@@ -110,7 +110,7 @@ class Scheme:
 
     def write(self, signature: bytes) -> str:
         """Encode a signature as text."""
-        return for_url(signature) if self.jws else encode(signature)
+        return for_url(signature) if self.jws else b64encode_as_string(signature)
 
     def read(self, text: str) -> bytes:
         """Decode a signature that ``write`` encoded. Raises InvalidRequest."""

@@ -15,12 +15,10 @@ from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.tools import OFF_LOOP
 from . import batch
-from .key import Key
-from .mac import cmac_of, hmac_of, same
-from .macs import check_cmac, item_length
+from .key import BAD_CONTEXT, Key
+from .macs import check_cmac, cmac_of, hmac_of, item_length, same
 from .signatures import SchemeParams, signer
 from .store import Keys
-from .text import BAD_CONTEXT
 
 Check = Callable[[batch.Item, bytes], bool]
 """Whether the signature or code in an item is valid for the data. The fields of an item are the same as in a

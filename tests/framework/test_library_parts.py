@@ -21,11 +21,11 @@ PARSER = "import aiohttp.http_parser as p"
 def test_the_message_names_the_library_its_version_the_part_and_what_works():
     with (
         pytest.raises(
-            CaveauError, match=r"^pynacl 1\.\S+ is .* use its frobnicator .*: pip install 'pynacl<1\.7,>=1\.6'$"
+            CaveauError, match=r"^aiohttp 3\.\S+ is .* use its frobnicator .*: pip install 'aiohttp<3\.15,>=3\.14\.4'$"
         ),
-        needs("pynacl", "its frobnicator"),
+        needs("aiohttp", "its frobnicator"),
     ):
-        from nacl import frobnicator  # noqa: F401
+        from aiohttp import frobnicator  # noqa: F401
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ import itertools
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-import caveau.engines.transit.sodium  # noqa: F401  # as below
 from caveau.framework import Response
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import PermissionDenied

@@ -270,3 +270,10 @@ async def test_a_crl_of_ones_own_choice(ca):
     ):  # fmt: skip
         with pytest.raises(InvalidRequest, match="entry 0 of revoked_certs"):
             await ca.post("issuer/default/sign-revocation-list", revoked_certs=[broken])
+
+
+async def test_resigning_a_crl_with_a_malformed_entry_extension(ca):
+    entry = {"serial_number": "01", "revocation_time": 1700000000, "extensions": [{"id": "2.5.29.21", "value": "enp6"}]}
+    malformed = await ca.post("issuer/default/sign-revocation-list", revoked_certs=[entry])
+    with pytest.raises(InvalidRequest, match="CRL 1 has an entry with a malformed extension"):
+        await ca.post("issuer/default/resign-crls", crls=[malformed["crl"]])

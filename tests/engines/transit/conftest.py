@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import base64
 
-import caveau.engines.transit.sodium  # noqa: F401  # importing it reads files, which no test may do on the loop
 import pytest
 from caveau.engines.transit import Transit
 from caveau.storage.prefix import PrefixView
