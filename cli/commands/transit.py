@@ -79,17 +79,17 @@ def _wrapped(key: bytes, public: str, hash_function: Any) -> str:
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-    from ...engines.transit import wrapping
+    from ...engines.transit import key_wrapping
     from ...framework.errors import InvalidRequest
 
     try:
         recipient = load_pem_public_key(public.encode())
-        padding = wrapping.oaep(str(hash_function))
+        padding = key_wrapping.oaep(str(hash_function))
     except (ValueError, InvalidRequest) as e:
         raise CommandError(f"failed to wrap the key: {e}", 1) from e
     if not isinstance(recipient, RSAPublicKey):
         raise CommandError("failed to wrap the key: the wrapping key is not an RSA key", 1)
-    return base64.b64encode(wrapping.wrap(key, recipient, padding)).decode()
+    return base64.b64encode(key_wrapping.wrap(key, recipient, padding)).decode()
 
 
 @contextmanager

@@ -13,14 +13,14 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.offload import run_in_thread
 from ..name_templates import render
-from ..pki import building, pem
+from ..pki import certificate_builder, pem
 from ..pki.aia import Urls
 from ..pki.authorities import Issuer
-from ..pki.building import CertificateTemplate, new_serial
+from ..pki.certificate_builder import CertificateTemplate, new_serial
 from ..pki.keypairs import check_kind, generate, private_text
 from ..pki.lifetimes import Lifetime
-from ..pki.signatures import algorithm, check_signature_bits
-from ..pki.usages import Extensions
+from ..pki.signature_algorithms import algorithm, check_signature_bits
+from ..pki.x509_extensions import Extensions
 from .servers import Credential
 
 _REQUIRED = ("ca_cert", "ca_private_key", "key_type", "common_name_template")
@@ -77,7 +77,7 @@ async def issue(
     valid = Lifetime(begins - _EARLIER_SECONDS, ends)
     plan = CertificateTemplate(subject, own.public_key(), valid, extensions)
     how = algorithm(key, config["signature_bits"])
-    certificate = await building.sign_certificate(plan, new_serial(), authority, Urls(), key, how)
+    certificate = await certificate_builder.sign_certificate(plan, new_serial(), authority, Urls(), key, how)
     return Credential(subject=subject.rfc4514_string()), {
         "client_certificate": pem.encode(certificate) + "\n",
         "private_key": private_text(own, Encoding.PEM, as_pkcs8=True).decode(),

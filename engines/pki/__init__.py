@@ -1,10 +1,10 @@
 """The pki secrets engine: certificate authorities, and the certificates that they issue.
 
-``authorities`` has the issuers and keys of a mount. ``role_fields``, ``name_policy``, ``lifetimes`` and ``extensions``
-decide what a certificate may contain. ``certificate_builder`` and ``crl_builder`` sign with ``cryptography``'s
-builders, and ``der`` covers what those cannot express. ``issuance`` signs and revokes certificates, also for ACME.
-``store`` and ``crl_store`` load and save data. The other modules have the routes, which ``pki`` combines into the
-engine.
+``authorities`` has the issuers and keys of a mount. ``role_fields``, ``name_policy``, ``lifetimes`` and
+``x509_extensions`` decide what a certificate may contain. ``certificate_builder`` and ``crl_builder`` sign with
+``cryptography``'s builders, and ``der`` covers what those cannot express. ``issuance`` signs and revokes certificates,
+also for ACME. ``store`` and ``crl_store`` load and save data. The other modules have the routes, which ``pki`` combines
+into the engine.
 """
 
 from .pki import Pki

@@ -26,13 +26,13 @@ from . import pem
 from .acme.adoption import adopt_acme
 from .aia import Urls
 from .authorities import USAGES, Authorities, Issuer, Key, new_key, without_crls
-from .crl import Revocation
+from .crl_builder import Revocation
+from .crl_store import DEFAULTS
+from .crl_store import SETTINGS as CRL_SETTINGS
 from .imports import joined
+from .issuance import authority_of, known_authority
 from .issuers import URL_FIELDS
-from .issuing import authority_of, known_authority
-from .role import FIELDS, RoleFields, complete
-from .status import DEFAULTS
-from .status import SETTINGS as CRL_SETTINGS
+from .role_fields import FIELDS, RoleFields, complete
 from .store import CERTIFICATES, CLUSTER, CRLS, REVOKED, ROLES, URLS, storage_name
 from .tidy import AutoTidyFields
 

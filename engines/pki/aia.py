@@ -14,7 +14,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.params import Field
 from ...framework.records import dataclass
 from ...framework.stored_record import from_stored, tuples
-from .usages import Extensions
+from .x509_extensions import Extensions
 
 
 @dataclass(frozen=True)

@@ -13,12 +13,12 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import list_, read
 from ...framework.slices import Slices
-from . import crl, pem
+from . import crl_builder, pem
+from .apple_profile import CONTENT_TYPE, profile
 from .authorities import DEFAULT
-from .conditional import conditional
+from .conditional_requests import conditional
+from .crl_store import DELTA, WHOLE, Status
 from .keypairs import PublicKey, kind
-from .profile import CONTENT_TYPE, profile
-from .status import DELTA, WHOLE, Status
 from .store import CERTIFICATES, REVOKED, storage_name
 
 _DER, _PEM = "application/pkix-cert", "application/pem-certificate-chain"
@@ -71,14 +71,14 @@ class CertRoutes(Status):
     async def read_default_crl(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the CRL of the default issuer (no token needed)."""
         issuer = (await self.authorities(req.storage)).need_issuer(DEFAULT)
-        return _shown(crl.pem(await self.crl(req.storage, issuer, WHOLE)))
+        return _shown(crl_builder.pem(await self.crl(req.storage, issuer, WHOLE)))
 
     @read("cert/delta-crl", auth=False)
     @conditional(DELTA)
     async def read_default_delta(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the delta CRL of the default issuer (no token needed)."""
         issuer = (await self.authorities(req.storage)).need_issuer(DEFAULT)
-        return _shown(crl.pem(await self.crl(req.storage, issuer, DELTA)))
+        return _shown(crl_builder.pem(await self.crl(req.storage, issuer, DELTA)))
 
     @read("cert/{serial:segment}", auth=False)
     async def read_certificate(self, req: Request, p: Serial) -> dict[str, Any]:

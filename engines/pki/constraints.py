@@ -15,7 +15,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.name_constraints import forbidden
 from .authorities import Issuer, issued
 from .names import Address, Names, host_name
-from .usages import Extensions
+from .x509_extensions import Extensions
 
 
 def extension(fields: Mapping[str, Any]) -> Extensions:

@@ -40,7 +40,7 @@ class LifetimeFields(Params):
 
 
 class FormatFields(Params):
-    """The format of certificates and keys in responses. See ``answers``."""
+    """The format of certificates and keys in responses. See ``responses``."""
 
     format: Annotated[
         str, Field("Format: pem, der (in base64), or pem_bundle (private key, certificate and chain together).")

@@ -15,8 +15,8 @@ from ...framework.params import Field, Params
 from ...framework.routes import update
 from . import pem
 from .authorities import USAGES, Authorities, Issuer, Key, new_key, without_crls
+from .ca_generation import Signing
 from .keypairs import check_key
-from .signers import Signing
 from .store import new_id
 
 

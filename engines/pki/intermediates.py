@@ -11,13 +11,9 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field
 from ...framework.routes import update
-from . import answers, building, pem
+from . import certificate_builder, pem, responses
 from .authorities import key_identifier
-from .building import CertificateTemplate
-from .fields import KeyFields, PathIssuer
-from .lifetimes import Lifetime, within
-from .signatures import algorithm
-from .signers import (
+from .ca_generation import (
     AuthorityFields,
     ConstraintFields,
     Exported,
@@ -26,7 +22,11 @@ from .signers import (
     subject_of,
     warnings_about,
 )
-from .usages import key_usage, usage_names
+from .certificate_builder import CertificateTemplate
+from .fields import KeyFields, PathIssuer
+from .lifetimes import Lifetime, within
+from .signature_algorithms import algorithm
+from .x509_extensions import key_usage, usage_names
 
 
 class RequestFields(AuthorityFields, KeyFields):
@@ -73,7 +73,7 @@ class IntermediateRoutes(Signing):
     @update("root/sign-intermediate", "issuer/{issuer_ref}/sign-intermediate")
     async def sign_intermediate(self, req: Request, p: SignedAuthority) -> Response:
         """Sign the certificate of an intermediate CA."""
-        answers.check_format(p.format)
+        responses.check_format(p.format)
         authorities = await self.authorities(req.storage)
         issuer, _ = authorities.signer(p.issuer_ref, self.clock.time())
         csr = await self.signing_request(pem.request(p.csr))
@@ -108,9 +108,9 @@ class IntermediateRoutes(Signing):
         plan = CertificateTemplate(subject, csr.key, Lifetime(valid.begins, valid.ends), extensions, identifier)
         issued = await self.sign_plan(req.storage, authorities, issuer, plan, p.signature_bits, pss=p.use_pss)
         self.keep(req.storage, issued.serial, issued.der)
-        data = answers.issued(issued, p.format, {})
+        data = responses.issued(issued, p.format, {})
         del data["not_before"]
-        data["ca_chain"] = [answers.certificate(issued.der, p.format), *data["ca_chain"]]
+        data["ca_chain"] = [responses.certificate(issued.der, p.format), *data["ca_chain"]]
         warnings += [*await self.url_warnings(req.storage), *warnings_about(p)]
         if most == 0:
             warnings.append(
@@ -120,7 +120,7 @@ class IntermediateRoutes(Signing):
         return Response(data=data, warnings=[*warnings, *issued.warnings, *valid.warnings])
 
     async def _request(self, req: Request, p: RequestFields, exported: str) -> Response:
-        answers.check_format(p.format)
+        responses.check_format(p.format)
         authorities, key = await self.key_for(await self.authorities(req.storage), p, exported)
         subject, names = subject_of(p, authorities.subjects(key))
         extensions = [*names]
@@ -132,10 +132,10 @@ class IntermediateRoutes(Signing):
             extensions.append((x509.SubjectKeyIdentifier(known), False))
         signing = await self.private_key(key)
         how = algorithm(signing, p.signature_bits, pss=p.use_pss)
-        csr = await building.sign_csr(subject, extensions, signing, how)
+        csr = await certificate_builder.sign_csr(subject, extensions, signing, how)
         self.save_authorities(req.storage, authorities)
-        private = answers.key(key.private, p.format, p.private_key_format) if exported == "exported" else {}
-        text = answers.request(csr, p.format)
+        private = responses.key(key.private, p.format, p.private_key_format) if exported == "exported" else {}
+        text = responses.request(csr, p.format)
         if private and p.format == "pem_bundle":
             text = f"{private['private_key']}\n{text}"
         warnings = await self.url_warnings(

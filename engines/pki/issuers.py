@@ -13,10 +13,10 @@ from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, patch, read, update
 from .aia import Urls
 from .authorities import CRL_SIGNING, DEFAULT, ISSUING, USAGES, Authorities, Issuer, without_crls
-from .conditional import conditional
+from .ca_generation import Signing, check_name
+from .conditional_requests import conditional
 from .fields import PathIssuer
-from .signatures import named_algorithm
-from .signers import Signing, check_name
+from .signature_algorithms import named_algorithm
 from .urls import check_urls
 
 URL_FIELDS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")

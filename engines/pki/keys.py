@@ -11,10 +11,10 @@ from ...framework.errors import InvalidRequest, existing
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, read, update
-from . import answers, pem
+from . import pem, responses
 from .authorities import DEFAULT, Key, new_key
+from .ca_generation import Signing, check_name
 from .fields import KeyFields
-from .signers import Signing, check_name
 from .store import new_id
 
 
@@ -91,7 +91,7 @@ class KeyRoutes(Signing):
     async def generate_exported(self, req: Request, p: KeyFields) -> dict[str, Any]:
         """Generate a key, and return the private key this one time."""
         key = await self._make(req, p, "exported")
-        return {**_shown(key), "private_key": answers.key(key.private, "pem", "")["private_key"]}
+        return {**_shown(key), "private_key": responses.key(key.private, "pem", "")["private_key"]}
 
     @update("keys/generate/kms")
     async def use_external(self, req: Request, p: KeyFields) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from ...framework.cidr import address_in
 from ...framework.errors import InvalidRequest
 from .names import HOST_LABEL, Names, email_address, host_name, ip_address, other_names
-from .role import RoleFields
+from .role_fields import RoleFields
 
 _HOST_OR_GLOB = re.compile(rf"(?:[a-z0-9-]*\*[a-z0-9-]*\.)?{HOST_LABEL}(?:\.{HOST_LABEL})*", re.IGNORECASE | re.ASCII)
 _LOCAL_HOSTS = ("localhost", "*.localhost", "localdomain")

@@ -21,11 +21,11 @@ from ...framework.routes import read, update
 from ...framework.storage import ReadView
 from ...framework.wire import parse_duration
 from .authorities import DEFAULT, Authorities, Issuer, serial_text
-from .crl import REASONS
+from .crl_builder import REASONS
+from .crl_store import SETTINGS, Status
 from .der import utc_datetime
 from .keypairs import PrivateKey
-from .signatures import named_algorithm, run_signing
-from .status import SETTINGS, Status
+from .signature_algorithms import named_algorithm, run_signing
 from .store import AUTHORITIES, REVOKED, storage_name
 
 _TYPE = "application/ocsp-response"

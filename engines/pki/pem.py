@@ -24,9 +24,9 @@ from ...framework.offload import make, run_in_thread
 from ...framework.records import dataclass
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
+from .csr_parser import DAMAGED
 from .der import first_value
 from .keypairs import PrivateKey, check_key
-from .signing_requests import DAMAGED
 
 LONGEST = 1 << 20
 """Maximum length of a text with PEM blocks, in characters: a thousand certificates."""

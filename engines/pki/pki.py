@@ -8,10 +8,10 @@ from typing import Any
 from .acme import AcmeRoutes
 from .cel import CelRoutes
 from .certs import CertRoutes
-from .crls import CrlRoutes
+from .crl_routes import CrlRoutes
 from .imports import ImportRoutes
 from .intermediates import IntermediateRoutes
-from .issue import IssueRoutes
+from .issue_routes import IssueRoutes
 from .issuers import IssuerRoutes
 from .keys import KeyRoutes
 from .ocsp import OcspRoutes

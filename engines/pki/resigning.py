@@ -15,14 +15,14 @@ from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.wire import LIST, STRINGS, parse_duration, parse_moment
-from . import crl, der, pem
-from .crl import List
+from . import crl_builder, der, pem
+from .crl_builder import List
+from .crl_store import Status
+from .csr_parser import DAMAGED
 from .fields import PathIssuer
 from .keypairs import check_key
 from .names import is_oid
-from .signing_requests import DAMAGED
-from .status import Status
-from .usages import Extensions
+from .x509_extensions import Extensions
 
 
 class CrlRequest(PathIssuer):
@@ -87,13 +87,13 @@ class ResigningRoutes(Status):
         authorities = await self.authorities(req.storage)
         found = List(p.crl_number, now, now + lasts, revoked, p.delta_crl_base_number, extensions=extensions)
         signed = await self.sign_list(authorities, authorities.need_issuer(p.issuer_ref), found)
-        return {"crl": base64.b64encode(signed).decode() if p.format == "der" else crl.pem(signed) + "\n"}
+        return {"crl": base64.b64encode(signed).decode() if p.format == "der" else crl_builder.pem(signed) + "\n"}
 
 
 def _copy_entry(entry: x509.RevokedCertificate) -> x509.RevokedCertificate:
     """Copy an entry of a parsed CRL into a form that the builder can always encode."""
     extensions = [(extension.value, extension.critical) for extension in entry.extensions]
-    return crl.revoked_certificate(entry.serial_number, entry.revocation_date_utc.timestamp(), extensions)
+    return crl_builder.revoked_certificate(entry.serial_number, entry.revocation_date_utc.timestamp(), extensions)
 
 
 def _revoked(raw: Any, number: int) -> x509.RevokedCertificate:
@@ -114,7 +114,7 @@ def _revoked(raw: Any, number: int) -> x509.RevokedCertificate:
         raise InvalidRequest(f"{where}: revocation_time must not be before 1950 (RFC 5280)")
     if serial <= 0 or serial.bit_length() > 159:
         raise InvalidRequest(f"{where}: serial_number must be positive, and at most 20 bytes long")
-    return crl.revoked_certificate(serial, time, _extensions(raw.get("extensions") or [], where))
+    return crl_builder.revoked_certificate(serial, time, _extensions(raw.get("extensions") or [], where))
 
 
 def _extensions(raw: Any, where: str) -> Extensions:

@@ -14,11 +14,11 @@ from ...framework.routes import update
 from ...framework.secret_keeper import nothing
 from . import pem
 from .authorities import Issuer, issued, serial_text, spki
+from .crl_store import Status, signs_crls
 from .fields import PathIssuer
+from .issuance import authority_of, known_authority
 from .issuers import described, pss_warnings
-from .issuing import authority_of, known_authority
 from .keypairs import check_key
-from .status import Status, signs_crls
 
 
 class Revocation(Params):

@@ -12,7 +12,7 @@ from ...framework.routes import delete, list_, patch, read, update
 from ...framework.storage import View
 from ...framework.stored_record import to_stored
 from .authorities import DEFAULT
-from .role import FIELDS, RoleFields, complete
+from .role_fields import FIELDS, RoleFields, complete
 from .store import ROLES, Store
 
 

@@ -11,16 +11,9 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams
 from ...framework.routes import delete, update
-from . import answers, building, constraints, pem
+from . import certificate_builder, constraints, pem, responses
 from .authorities import Authorities, Issuer, Key
-from .building import CertificateTemplate
-from .fields import KeyFields, PathIssuer
-from .intermediates import path_length
-from .issuers import described_default, set_default
-from .keypairs import check_key
-from .lifetimes import Lifetime, within
-from .signatures import algorithm
-from .signers import (
+from .ca_generation import (
     AuthorityFields,
     ConstraintFields,
     Exported,
@@ -30,6 +23,13 @@ from .signers import (
     subject_of,
     warnings_about,
 )
+from .certificate_builder import CertificateTemplate
+from .fields import KeyFields, PathIssuer
+from .intermediates import path_length
+from .issuers import described_default, set_default
+from .keypairs import check_key
+from .lifetimes import Lifetime, within
+from .signature_algorithms import algorithm
 from .store import new_id
 
 
@@ -110,11 +110,11 @@ class RootRoutes(Signing):
             within(Lifetime(0.0, candidate.ends), issuer.ends, issuer.leaf_not_after_behavior)
         private = await self.private_key(signing)
         urls = await self.urls(req.storage, issuer.id, issuer.urls)
-        der = await building.cross_sign(own, issuer, urls, private, algorithm(private))
+        der = await certificate_builder.cross_sign(own, issuer, urls, private, algorithm(private))
         warnings = constraints.check(der, issuer, authorities.parents(issuer))
         expired = candidate.ends <= self.clock.time()
         return Response(
-            data={"certificate": answers.certificate(der, "pem"), "issuing_ca": issuer.pem},
+            data={"certificate": responses.certificate(der, "pem"), "issuing_ca": issuer.pem},
             warnings=[
                 *warnings,
                 *[f"the certificate expired at {rfc3339(candidate.ends)}, and so has the new one"] * expired,
@@ -122,7 +122,7 @@ class RootRoutes(Signing):
         )
 
     async def _generate(self, req: Request, p: Root, issuer_name: str) -> Response:
-        answers.check_format(p.format)
+        responses.check_format(p.format)
         before = await self.authorities(req.storage)
         name = check_name("issuer", issuer_name, before.issuer_names)
         authorities, key = await self.key_for(before, p, p.exported)
@@ -130,8 +130,8 @@ class RootRoutes(Signing):
         authorities = authorities.with_issuer(issuer)
         self.save_authorities(req.storage, authorities)
         self.keep(req.storage, issuer.serial, issuer.der)
-        private = answers.key(key.private, p.format, p.private_key_format) if p.exported == "exported" else {}
-        text = answers.certificate(issuer.der, p.format)
+        private = responses.key(key.private, p.format, p.private_key_format) if p.exported == "exported" else {}
+        text = responses.certificate(issuer.der, p.format)
         data = {
             "certificate": "\n".join([private["private_key"], text]) if private and p.format == "pem_bundle" else text,
             "expiration": int(issuer.ends), "issuer_id": issuer.id, "issuer_name": name, "issuing_ca": text,
@@ -157,6 +157,8 @@ class RootRoutes(Signing):
         how = algorithm(private, p.signature_bits, pss=p.use_pss)
         plan = CertificateTemplate(subject, public, valid, extensions, before.identifier(key))
         urls = await self.urls(req.storage, id_)
-        der = await building.sign_certificate(plan, building.new_serial(), None, urls, private, how)
+        der = await certificate_builder.sign_certificate(
+            plan, certificate_builder.new_serial(), None, urls, private, how
+        )
         issuer = Issuer(id_, name, der, key.id, revocation_signature_algorithm=how.name)
-        return issuer, [*valid.warnings, *building.warnings_about(plan)]
+        return issuer, [*valid.warnings, *certificate_builder.warnings_about(plan)]

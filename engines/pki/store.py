@@ -29,7 +29,7 @@ from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from .aia import Urls
 from .authorities import Authorities
-from .role import RoleFields
+from .role_fields import RoleFields
 
 AUTHORITIES, ROLES, CERTIFICATES = "authorities", "role/", "cert/"
 REVOKED, REVOKED_BY, CRLS = "revoked/", "revoked-by/", "crl/"

@@ -27,7 +27,7 @@ from ...framework.records import dataclass
 from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
 from ...framework.wire import SECONDS, parse_duration
-from .status import Status
+from .crl_store import Status
 from .store import CERTIFICATES, CRLS, REVOKED
 
 SETTINGS = "config/auto-tidy"

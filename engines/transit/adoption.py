@@ -1,7 +1,7 @@
 """Takes over the keys of Vault and OpenBao.
 
 ``policy/<name>`` has the settings of a key and the versions that can decrypt, and ``archive/<name>`` has all versions.
-A backup consists of the same two parts, so ``archive`` reads them.
+A backup consists of the same two parts, so ``backup_format`` reads them.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from ...framework.adoption import NewMount, OldMount, reported
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.storage import View
-from . import archive
+from . import backup_format
 from .imports import WRAPPING_KEY
-from .key import CONVERGENT, Key
+from .named_key import CONVERGENT, Key
 from .store import CACHE, POLICIES, SETTINGS, Keys
 
 _OLD_WRAPPING_KEY = "import/wrapping-key"
@@ -73,14 +73,14 @@ async def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) 
             entry["convergent_version"] = CONVERGENT
         if outdated:
             new.leave(f"keys/{name}", "what it encrypts gets other ciphertexts than before; the old ones decrypt")
-    key = await archive.parse(policy, archived)
-    return key.changed(name=name, restore_info=archive.info_of(policy.get("restore_info")))
+    key = await backup_format.parse(policy, archived)
+    return key.changed(name=name, restore_info=backup_format.info_of(policy.get("restore_info")))
 
 
 def _complete(entry: dict[str, Any]) -> None:
     """Add what the versions of old keys lack."""
     if not any(entry.get(name) for name in ("key", "ec_x", "rsa_key", "rsa_public_key", "public_key")):
         return  # the place of a version that does not exist
-    if entry.get("time") in (None, archive.NEVER):
+    if entry.get("time") in (None, backup_format.NEVER):
         entry["time"] = rfc3339(entry.get("creation_time") or 0)
     entry["hmac_key"] = entry.get("hmac_key") or b64encode_as_string(secrets.token_bytes(_HMAC_SIZE))

@@ -10,9 +10,9 @@ from ...framework.messages import Request, Response
 from ...framework.offload import run_in_thread
 from ...framework.params import Field, Params
 from ...framework.routes import read, update
-from . import archive
-from .key import Key
+from . import backup_format
 from .keytypes import EXTERNAL
+from .named_key import Key
 from .store import KeyName, Keys
 
 _NAME = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
@@ -46,16 +46,16 @@ class BackupRoutes(Keys):
             raise InvalidRequest("plaintext backup is disallowed on the policy")
         if key.type is EXTERNAL:
             raise InvalidRequest("an external key cannot be backed up, because it is outside the server")
-        key = key.changed(backup_info=archive.info(self.clock.time(), key.latest_version))
+        key = key.changed(backup_info=backup_format.info(self.clock.time(), key.latest_version))
         self.save(req.storage, key)
-        return {"backup": await run_in_thread(archive.dump, key)}
+        return {"backup": await run_in_thread(backup_format.dump, key)}
 
     @update("restore[/{name:some}]")
     async def restore_key(self, req: Request, p: Backup) -> Response | None:
         """Restore a key from a backup, under its original name or a new one."""
         if not p.backup:
             raise InvalidRequest("'backup' must be supplied")
-        key = await archive.load(p.backup)
+        key = await backup_format.load(p.backup)
         name = p.name or key.name
         if "/" in name:
             raise InvalidRequest("key names cannot be paths")
@@ -64,7 +64,7 @@ class BackupRoutes(Keys):
         present = await self.find(req.storage, name)
         if present and not p.force:
             raise InvalidRequest(f'key "{name}" already exists')
-        restored = archive.info(self.clock.time(), key.latest_version)
+        restored = backup_format.info(self.clock.time(), key.latest_version)
         self.save(req.storage, key.changed(name=name, restore_info=restored))
         if present and (lost := _lost(present, key)):
             warning = f'the backup lacked versions of the key "{name}" that are gone now: {lost}'

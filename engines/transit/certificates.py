@@ -16,7 +16,7 @@ from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update
 from .external import opened, thread
-from .key import Key, PrivateKey, Version
+from .named_key import Key, PrivateKey, Version
 from .store import KeyName, Keys
 
 LONGEST_CHAIN = 1 << 18

@@ -10,9 +10,9 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import read, update
-from .key import Key
 from .keys import SHORTEST_PERIOD
 from .keytypes import EXTERNAL
+from .named_key import Key
 from .store import CACHE, SETTINGS, KeyName, Keys
 
 _FEWEST = 10  # keys in a cache with a limit

@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 
 from ...framework.errors import InvalidRequest
-from .key import Key, Version
 from .keytypes import EXTERNAL
+from .named_key import Key, Version
 
 _DERIVED_KEPT = 64  # contexts for each version of a key
 

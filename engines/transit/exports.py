@@ -12,9 +12,9 @@ from ...framework.messages import Request
 from ...framework.params import Field, Params
 from ...framework.routes import read
 from ...framework.wire import INT, NUMBER_OR_WORD
-from . import material, wrapping
-from .key import Key, Version
+from . import key_material, key_wrapping
 from .keytypes import EXTERNAL
+from .named_key import Key, Version
 from .store import KeyName, Keys
 
 _PUBLIC = ("public-key", "certificate-chain")
@@ -41,7 +41,7 @@ class ExportRoutes(Keys):
         """Export an exportable key in plaintext, or the public key or certificate chain of any key."""
         if p.type not in _KINDS:
             raise InvalidRequest(f"invalid export type: {p.type[:64]}")
-        if p.format not in material.FORMATS:
+        if p.format not in key_material.FORMATS:
             raise InvalidRequest(f"invalid format: {p.format[:64]}")
         key = existing(await self.find(req.storage, p.name))
         key.check_usable()
@@ -58,7 +58,7 @@ class ExportRoutes(Keys):
         if p.type == "certificate-chain" and not key.type.signs:
             raise InvalidRequest("certificate chain not supported for keys that do not support signing")
         versions = _chosen(key, p.version)
-        return _answer(key, {str(n): material.exported(v, p.type, p.format) for n, v in versions.items()})
+        return _answer(key, {str(n): key_material.exported(v, p.type, p.format) for n, v in versions.items()})
 
     @read("byok-export/{destination}/{source}[/{version:some}]")
     async def export_wrapped_key(self, req: Request, p: WrappedKey) -> dict[str, Any]:
@@ -66,7 +66,7 @@ class ExportRoutes(Keys):
 
         The destination is the wrapping key of that system. Import it here as a public key first.
         """
-        padding = wrapping.oaep(p.hash)
+        padding = key_wrapping.oaep(p.hash)
         destination = await self.need(req.storage, p.destination, "no such destination key to export to", NotFound)
         source = await self.need(req.storage, p.source, "no such source key for export", NotFound)
         destination.check_usable("destination")
@@ -79,7 +79,7 @@ class ExportRoutes(Keys):
         if not isinstance(recipient, RSAPublicKey):
             raise InvalidRequest("unsupported key type in use; must be a rsa key")
         return _answer(source, {
-            str(number): b64encode_as_string(wrapping.wrap(version.material, recipient, padding))
+            str(number): b64encode_as_string(key_wrapping.wrap(version.material, recipient, padding))
             for number, version in _chosen(source, p.version).items()
             if version.material  # an imported public key has no private key to wrap
         })  # fmt: skip

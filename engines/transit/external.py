@@ -12,8 +12,8 @@ from ...framework.errors import InvalidRequest
 from ...framework.offload import outside, run_in_thread
 from ..external_keys import public_key
 from .batch import Thread
-from .key import Key, Version
 from .keytypes import EXTERNAL, KeyType, pair_type
+from .named_key import Key, Version
 
 
 def thread(kind: KeyType) -> Thread:

@@ -22,11 +22,11 @@ from ...framework.params import Field, NoParams
 from ...framework.routes import read, update
 from ...framework.storage import View
 from ...framework.wire import SECONDS
-from . import wrapping
-from .key import Key, Version, public_text
+from . import key_wrapping
+from .key_material import private_material, public_material
 from .keys import SHORTEST_PERIOD
 from .keytypes import KEY_TYPES, KeyType
-from .material import private_material, public_material
+from .named_key import Key, Version, public_text
 from .store import KeyName, Keys
 
 WRAPPING_KEY = "import/wrapping-key"
@@ -152,10 +152,10 @@ class ImportRoutes(Keys):
         """Create a version from the key in a request. Raises InvalidRequest."""
         material = public = b""
         if "ciphertext" in p.given:
-            padding = wrapping.oaep(p.hash_function)
+            padding = key_wrapping.oaep(p.hash_function)
             wrapped = decode(p.ciphertext)
             own = await self._own(storage)
-            material = await run_in_thread(lambda: private_material(type_, wrapping.unwrap(wrapped, own, padding)))
+            material = await run_in_thread(lambda: private_material(type_, key_wrapping.unwrap(wrapped, own, padding)))
         elif not type_.family:
             raise InvalidRequest("provided type does not support public_key import")
         else:

@@ -14,8 +14,8 @@ from ...framework.routes import delete, list_, read, update
 from ...framework.storage import View
 from ...framework.wire import SECONDS
 from .external import look_up
-from .key import BAD_CONTEXT, Key, Version
 from .keytypes import EXTERNAL, HMAC_SIZES, KeyType, key_type
+from .named_key import BAD_CONTEXT, Key, Version
 from .store import POLICIES, KeyName, Keys
 
 SHORTEST_PERIOD = 3600  # seconds

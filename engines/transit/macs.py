@@ -18,7 +18,7 @@ from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.wire import INT
 from . import batch
-from .key import Key, versioned
+from .named_key import Key, versioned
 from .store import KeyName, Keys
 
 HASHES = {"sha1": "sha1", **tools.HASHES}

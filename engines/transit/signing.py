@@ -24,7 +24,7 @@ from ...framework.base64text import decode, decode_unpadded, for_url
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ..external_keys import Outside, digest
-from .key import PrivateKey, PublicKey
+from .named_key import PrivateKey, PublicKey
 
 HASHES: dict[str, hashes.HashAlgorithm] = {
     "sha1": hashes.SHA1(),  # noqa: S303  # Vault has it; policies keep it out by the path

@@ -24,8 +24,8 @@ from ...framework.memo import Memo
 from ...framework.offload import make
 from ...framework.params import Field, Params
 from ...framework.storage import ReadView, View
-from .key import CONVERGENT, Key, Version
 from .keytypes import KeyType
+from .named_key import CONVERGENT, Key, Version
 
 POLICIES, SETTINGS, CACHE = "policy/", "config/keys", "config/cache"
 _REMEMBERED = 2000

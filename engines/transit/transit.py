@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from .agreement import AgreementRoutes
 from .backups import BackupRoutes
 from .certificates import CertificateRoutes
-from .cipher import CipherRoutes
 from .config import ConfigRoutes
+from .encryption_routes import CipherRoutes
 from .exports import ExportRoutes
 from .imports import ImportRoutes
+from .key_agreement import AgreementRoutes
 from .macs import MacRoutes
-from .signatures import SignRoutes
+from .sign_routes import SignRoutes
 from .tools import ToolRoutes
-from .verify import VerifyRoutes
+from .verify_routes import VerifyRoutes
 
 
 class Transit(

@@ -1,21 +1,21 @@
 """ACME (RFC 8555): clients such as certbot, lego and Caddy get certificates from this mount without a token.
 
 ``exchange`` checks the signature (``jws``) and nonce (``nonces``) of each request, and reports errors (``problems``).
-Each resource has its own module: ``directory``, ``accounts``, ``eab``, ``orders``, ``authorizations``, ``finalizing``,
+Each resource has its own module: ``directory``, ``accounts``, ``eab``, ``orders``, ``authorizations``, ``finalize``,
 ``revocation``, ``renewal``. ``records`` defines what is stored. ``validation`` validates challenges in the background,
-``proofs`` implements each type of challenge, and ``network`` decides which addresses the server may connect to.
-``upkeep`` removes unused accounts for ``tidy``, and administrators see and revoke accounts with ``management``.
+``challenges`` implements each type of challenge, and ``network`` decides which addresses the server may connect to.
+``cleanup`` removes unused accounts for ``tidy``, and administrators see and revoke accounts with ``management``.
 """
 
 from .accounts import AccountRoutes
 from .authorizations import AuthorizationRoutes
+from .cleanup import Upkeep
 from .directory import DirectoryRoutes
 from .eab import EabRoutes
-from .finalizing import FinalizeRoutes
+from .finalize import FinalizeRoutes
 from .management import ManagementRoutes
 from .renewal import RenewalRoutes
 from .revocation import RevocationRoutes
-from .upkeep import Upkeep
 
 
 class AcmeRoutes(

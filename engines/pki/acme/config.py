@@ -14,7 +14,7 @@ from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import later_field
 from ....framework.wire import LIMITS, SECONDS
-from ..issuing import Issuing
+from ..issuance import Issuing
 from .network import parse_resolver
 
 CONFIG = "config/acme"

@@ -14,7 +14,7 @@ from ....framework.params import Field, Params
 from ....framework.records import dataclass
 from ....framework.routes import head, read, update
 from ....framework.storage import View
-from ..role import ALLOW_ALL, RoleFields
+from ..role_fields import ALLOW_ALL, RoleFields
 from .config import ALWAYS_REQUIRED, ANY, AcmeSettings, ConfigRoutes
 from .jws import Jwk, Message, json_object, public_jwk, thumbprint
 from .nonces import Nonces

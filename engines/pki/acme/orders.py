@@ -14,11 +14,11 @@ from ....framework.messages import Response
 from ....framework.params import Field, Params
 from ....framework.storage import ReadView, View
 from ....framework.wire import LIST
-from ..issuing import Wishes
+from ..issuance import Wishes
 from ..lifetimes import lifetime
 from ..name_policy import check
 from ..names import Names, addresses
-from ..role import RoleFields
+from ..role_fields import RoleFields
 from .exchange import Call, Exchange, Signed, missing, resource
 from .problems import AlreadyReplaced, Problem, RejectedIdentifier, UnsupportedIdentifier
 from .records import (

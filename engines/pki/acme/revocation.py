@@ -9,8 +9,8 @@ from cryptography import x509
 from ....framework.messages import Response
 from ....framework.params import Field, Params
 from ..authorities import serial_text
-from ..crl import REASONS
-from ..signing_requests import DAMAGED
+from ..crl_builder import REASONS
+from ..csr_parser import DAMAGED
 from ..store import storage_name
 from .exchange import Call, Exchange, Signed, missing, resource
 from .jws import decode, public_key

@@ -10,11 +10,11 @@ from ....framework.clock import rfc3339
 from ....framework.engine import Context
 from ....framework.errors import CaveauError
 from ....framework.storage import View
+from .challenges import PROOFS
 from .exchange import Exchange
 from .jws import thumbprint
 from .network import Network
 from .problems import ConnectionFailed, Problem
-from .proofs import PROOFS
 from .records import INVALID, VALID, Account, Authorization
 
 _log = logging.getLogger(__name__)

@@ -15,15 +15,15 @@ from ....framework.messages import Lease, Request, Response
 from ....framework.params import Field, PageParams, Params
 from ....framework.routes import delete, list_, patch, read, update
 from ....framework.wire import SECONDS
-from .. import answers, pem
-from ..building import CertificateTemplate
+from .. import pem, responses
+from ..certificate_builder import CertificateTemplate
 from ..intermediates import path_length
-from ..issuing import Issued, Issuing, Wishes
+from ..issuance import Issued, Issuing, Wishes
 from ..keypairs import PublicKey, generate
 from ..lifetimes import lifetime, within
-from ..role import RoleFields
+from ..role_fields import RoleFields
 from . import template
-from .parsing import described
+from .parsed_csr import described
 from .schema import SCHEMA
 
 
@@ -101,7 +101,7 @@ class CelRoutes(CelEngine, Issuing):
         output = await self._decide(await self._need(req, p), p, {})
         private = await generate(output.get("key_type", "rsa"), int(output.get("key_bits", 0)))
         issued = await self._issue(req, output, private.public_key(), b"")
-        return self._answer_by_cel(issued, output, p, answers.key(private, "pem", ""))
+        return self._answer_by_cel(issued, output, p, responses.key(private, "pem", ""))
 
     @update("cel/sign/{role}")
     async def sign_by_cel(self, req: Request, p: SignWanted) -> Response:
@@ -152,7 +152,7 @@ class CelRoutes(CelEngine, Issuing):
         return issued
 
     def _answer_by_cel(self, issued: Issued, output: template.Values, p: Wanted, private: dict[str, str]) -> Response:
-        data = answers.issued(issued, "pem", private, without_roots=p.remove_roots_from_chain)
+        data = responses.issued(issued, "pem", private, without_roots=p.remove_roots_from_chain)
         lease = None
         if output.get("generate_lease") and not output.get("no_store"):
             left = int(data["expiration"] - self.clock.time())

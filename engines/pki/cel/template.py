@@ -11,9 +11,9 @@ from urllib.parse import quote
 from cryptography import x509
 
 from ....framework.errors import InvalidRequest
-from .. import building, subject, usages
+from .. import certificate_builder, subject, x509_extensions
 from ..names import Names, addresses, alternative_names, is_oid, uris
-from ..usages import Extensions
+from ..x509_extensions import Extensions
 
 Values = Mapping[str, Any]
 """A message. Fields without a value are missing; bytes are in base64, and some numbers are texts."""
@@ -41,14 +41,16 @@ def subject_and_names(template: Values) -> tuple[x509.Name, Extensions]:
         uris([*map(_url, template.get("URIs", ()))]), serial_number=asked.get("SerialNumber", ""),
     )  # fmt: skip
     subject_name = subject.build(subject.attributes(attributes), names)
-    return subject_name, building.alternative_names(names, subject_name)
+    return subject_name, certificate_builder.alternative_names(names, subject_name)
 
 
 def extensions(template: Values) -> Extensions:
     """Return the other extensions. ``ExtraExtensions`` replace those that other fields define."""
     found: list[tuple[x509.ExtensionType, bool]] = []
     bits = template.get("KeyUsage", 0)
-    usage = usages.key_usage(tuple(name for bit, name in enumerate(usages.KEY_USAGES) if bits >> bit & 1))
+    usage = x509_extensions.key_usage(
+        tuple(name for bit, name in enumerate(x509_extensions.KEY_USAGES) if bits >> bit & 1)
+    )
     if usage is not None:
         found.append((usage, True))
     if extended := _extended(template):
@@ -87,7 +89,7 @@ def replaced(found: Extensions, by: Extensions) -> Extensions:
 
 
 def _extended(template: Values) -> list[x509.ObjectIdentifier]:
-    known = tuple(usages.EXTENDED.values())
+    known = tuple(x509_extensions.EXTENDED.values())
     numbers = template.get("ExtKeyUsage", ())
     if any(not 0 <= number < len(known) for number in numbers):
         raise InvalidRequest(f"the program returned an unknown ExtKeyUsage: the largest is {len(known) - 1}")

@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 from ipaddress import ip_address
 
 import pytest
-from caveau.engines.pki import building, crl, der, subject
+from caveau.engines.pki import certificate_builder, crl_builder, der, subject
 from caveau.engines.pki.authorities import Issuer, key_identifier, spki
 from caveau.engines.pki.keypairs import generate
 from caveau.engines.pki.names import Names, OtherName
-from caveau.engines.pki.signatures import algorithm
+from caveau.engines.pki.signature_algorithms import algorithm
 from caveau.tests.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -32,9 +32,13 @@ async def key_of(key_type):
 
 
 async def self_signed(key, options, not_before, not_after):
-    lifetime = building.Lifetime(not_before.timestamp(), not_after.timestamp())
-    template = building.CertificateTemplate(NAME, key.public_key(), lifetime, [(x509.BasicConstraints(True, 3), True)])
-    return await building.sign_certificate(template, 5, None, building.Urls(), key, algorithm(key, **options))
+    lifetime = certificate_builder.Lifetime(not_before.timestamp(), not_after.timestamp())
+    template = certificate_builder.CertificateTemplate(
+        NAME, key.public_key(), lifetime, [(x509.BasicConstraints(True, 3), True)]
+    )
+    return await certificate_builder.sign_certificate(
+        template, 5, None, certificate_builder.Urls(), key, algorithm(key, **options)
+    )
 
 
 @pytest.mark.parametrize(("key_type", "options"), KEY_TYPES)
@@ -65,7 +69,7 @@ async def test_dates_after_2038_with_a_32_bit_time_t(ca, monkeypatch):
     class Datetime32(datetime):
         fromtimestamp = utcfromtimestamp = overflow
 
-    for module in (building, crl, der):
+    for module in (certificate_builder, crl_builder, der):
         monkeypatch.setattr(module, "datetime", Datetime32, raising=False)
     monkeypatch.setattr(time, "gmtime", overflow)
     root = certificate(await ca.root(ttl=0, not_after="2100-01-01T00:00:00Z"))
@@ -110,7 +114,7 @@ def test_order_of_names():
             [(NameOID.COMMON_NAME, "ü" * 32)], [(NameOID.SERIAL_NUMBER, "7-a")], [(NameOID.USER_ID, "u")],
         )
     ]).public_bytes()  # fmt: skip
-    ((extension, critical),) = building.alternative_names(names, name)
+    ((extension, critical),) = certificate_builder.alternative_names(names, name)
     assert not critical
     assert extension.public_bytes() == x509.SubjectAlternativeName([
         x509.OtherName(x509.ObjectIdentifier("1.2.3"), tlv(UTF8_STRING, "ü".encode())),
@@ -126,11 +130,13 @@ async def test_a_crl_encoded_in_chunks_equals_one_encoded_whole(monkeypatch, key
     key = await key_of(key_type)
     begins, ends = datetime(2049, 12, 31, tzinfo=UTC), datetime(2050, 1, 2, tzinfo=UTC)
     issuer = Issuer("", "", await self_signed(key, options, begins, ends))
-    entries = [crl.entry(f"{number << 150:x}.{number << 30}{'.4' * (number % 2)}") for number in range(1, count + 1)]
-    contents = crl.List(7, begins.timestamp(), ends.timestamp(), entries)
-    whole = x509.load_der_x509_crl(crl.sign(contents, issuer, key, algorithm(key, **options)))
-    monkeypatch.setattr(crl, "_ENTRIES_PER_CHUNK", 3)
-    chunked = x509.load_der_x509_crl(crl.sign(contents, issuer, key, algorithm(key, **options)))
+    entries = [
+        crl_builder.entry(f"{number << 150:x}.{number << 30}{'.4' * (number % 2)}") for number in range(1, count + 1)
+    ]
+    contents = crl_builder.List(7, begins.timestamp(), ends.timestamp(), entries)
+    whole = x509.load_der_x509_crl(crl_builder.sign(contents, issuer, key, algorithm(key, **options)))
+    monkeypatch.setattr(crl_builder, "_ENTRIES_PER_CHUNK", 3)
+    chunked = x509.load_der_x509_crl(crl_builder.sign(contents, issuer, key, algorithm(key, **options)))
     assert chunked.tbs_certlist_bytes == whole.tbs_certlist_bytes
     assert chunked.is_signature_valid(key.public_key())
     assert [entry.serial_number >> 150 for entry in chunked] == list(range(1, count + 1))
@@ -138,4 +144,4 @@ async def test_a_crl_encoded_in_chunks_equals_one_encoded_whole(monkeypatch, key
 
 @pytest.mark.parametrize("serial", [0, (1 << 160) - 1])
 def test_nonconforming_serial_numbers_can_be_revoked(serial):
-    assert crl.entry(f"{serial:x}.1700000000").serial_number == serial
+    assert crl_builder.entry(f"{serial:x}.1700000000").serial_number == serial

@@ -8,7 +8,7 @@ import pytest
 from caveau.engines.pki.fields import NameFields
 from caveau.engines.pki.name_policy import check
 from caveau.engines.pki.names import Names, OtherName, asked, email_address, host_name
-from caveau.engines.pki.role import ALLOW_ALL, RoleFields
+from caveau.engines.pki.role_fields import ALLOW_ALL, RoleFields
 from caveau.framework.errors import InvalidRequest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization

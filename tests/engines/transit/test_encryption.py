@@ -7,10 +7,10 @@ import re
 import secrets
 
 import pytest
-from caveau.engines.transit.cipher import decrypt, encrypt, rewrap
 from caveau.engines.transit.encryption import Symmetric
-from caveau.engines.transit.key import Key, Version
+from caveau.engines.transit.encryption_routes import decrypt, encrypt, rewrap
 from caveau.engines.transit.keytypes import KEY_TYPES
+from caveau.engines.transit.named_key import Key, Version
 from caveau.framework.base64text import decode
 from caveau.framework.errors import InvalidRequest
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15

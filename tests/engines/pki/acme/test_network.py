@@ -8,9 +8,9 @@ from ipaddress import ip_address
 import aiohttp
 import pytest
 from caveau.engines.pki.acme import network as network_module
+from caveau.engines.pki.acme.challenges import http_01, tls_alpn_01
 from caveau.engines.pki.acme.network import Network, is_own
 from caveau.engines.pki.acme.problems import ConnectionFailed, DnsFailed
-from caveau.engines.pki.acme.proofs import http_01, tls_alpn_01
 
 
 class Known(Network):

@@ -22,8 +22,8 @@ from pybase64 import b64decode, b64encode
 
 from ...framework.errors import InvalidRequest
 from .encryption import Symmetric, sealer
-from .key import Key, Version
 from .keytypes import EXTERNAL
+from .named_key import Key, Version
 
 # Numbers of items to process before yielding to the event loop.
 _CIPHERTEXTS_PER_CHUNK = 400

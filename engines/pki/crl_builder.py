@@ -9,14 +9,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ...framework.records import dataclass
-from . import der, signatures
+from . import der, signature_algorithms
 from .aia import distribution_points
 from .authorities import Issuer
 from .keypairs import PrivateKey
 from .pem import encode
-from .signatures import Algorithm
+from .signature_algorithms import Algorithm
 from .store import REVOKED_BY
-from .usages import Extensions, extension_list
+from .x509_extensions import Extensions, extension_list
 
 REASONS = {
     1: x509.ReasonFlags.key_compromise, 3: x509.ReasonFlags.affiliation_changed, 4: x509.ReasonFlags.superseded,
@@ -89,7 +89,7 @@ def sign(contents: List, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) 
             revoked_certificates=list(contents.entries[start : start + _ENTRIES_PER_CHUNK]),
         )
 
-    first_chunk = signatures.sign(chunk_builder(0), key, algorithm)
+    first_chunk = signature_algorithms.sign(chunk_builder(0), key, algorithm)
     if len(contents.entries) <= _ENTRIES_PER_CHUNK:
         return first_chunk
     # The builder encodes entries only as part of a signed CRL. So each chunk becomes a CRL of its own, signed with a
@@ -97,10 +97,10 @@ def sign(contents: List, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) 
     # ``first_chunk``, which has the right signature algorithm, and the result is signed again.
     throwaway_key = Ed25519PrivateKey.generate()
     chunks = (
-        signatures.sign(chunk_builder(start), throwaway_key, signatures.algorithm(throwaway_key))
+        signature_algorithms.sign(chunk_builder(start), throwaway_key, signature_algorithms.algorithm(throwaway_key))
         for start in range(0, len(contents.entries), _ENTRIES_PER_CHUNK)
     )
-    return signatures.sign_amended(first_chunk, der.tbs_with_entries(first_chunk, chunks), key, algorithm)
+    return signature_algorithms.sign_amended(first_chunk, der.tbs_with_entries(first_chunk, chunks), key, algorithm)
 
 
 def revoked_certificate(serial: int, revoked_at: float, extensions: Extensions = ()) -> x509.RevokedCertificate:

@@ -23,18 +23,18 @@ from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from ..external_keys import private_key
-from . import building, constraints, name_policy, pem, subject, usages
+from . import certificate_builder, constraints, name_policy, pem, subject, x509_extensions
 from .authorities import Authorities, Issuer, Key, authority_id, issued, serial_text, subject_key_identifier
-from .building import CertificateTemplate
-from .crl import Revocation
+from .certificate_builder import CertificateTemplate
+from .crl_builder import Revocation
+from .csr_parser import SigningRequest, read
 from .keypairs import PrivateKey, PublicKey, kind
 from .lifetimes import Lifetime, Mount, lifetime, within
 from .names import Names, host_name
-from .role import FLAGS, SIZELESS, RoleFields
-from .signatures import algorithm
-from .signing_requests import SigningRequest, read
+from .role_fields import FLAGS, SIZELESS, RoleFields
+from .signature_algorithms import algorithm
 from .store import CERTIFICATES, CRLS, REVOKED, Cluster, Store, storage_name
-from .usages import Extensions
+from .x509_extensions import Extensions
 
 __all__ = ["Cluster", "Issued", "Issuing"]
 
@@ -80,7 +80,7 @@ class Issuing(Store):
 
     async def revoke_serial(self, storage: View, serial: str, reason: int = 0) -> float:
         """Revoke a stored certificate, if necessary. Returns the time of revocation in seconds since the epoch.
-        ``reason``: see ``crl.REASONS``."""
+        ``reason``: see ``crl_builder.REASONS``."""
         certificate = await self.stored_certificate(storage, serial)
         if certificate is None:
             raise InvalidRequest(f"certificate with serial {serial[:128]} not found.")
@@ -123,7 +123,7 @@ class Issuing(Store):
         long = len(name) > subject.LONGEST_COMMON_NAME and host_name(name) in alternative.hosts
         names = replace(names, common_name="") if long else names
         subject_ = subject.build(attributes, names)
-        extensions = [*building.alternative_names(alternative, subject_), *role_extensions]
+        extensions = [*certificate_builder.alternative_names(alternative, subject_), *role_extensions]
         issued = await self._sign(storage, subject_, key, extensions, role, issuer_ref, wishes)
         if long:
             issued.warnings.append(
@@ -150,7 +150,7 @@ class Issuing(Store):
         if not csr.name:
             subject_, names = subject.build((), names), names.with_common_name()
         kinds = {extension.oid for extension, _ in copied}
-        added = [*building.alternative_names(names, subject_), *_extensions(role, flags=False)]
+        added = [*certificate_builder.alternative_names(names, subject_), *_extensions(role, flags=False)]
         extensions = [*copied, *(each for each in added if each[0].oid not in kinds)]
         return await self._sign(storage, subject_, csr.key, extensions, role, issuer_ref, wishes)
 
@@ -183,11 +183,11 @@ class Issuing(Store):
         Raises InvalidRequest, also if name constraints do not allow its names."""
         key = await self.private_key(authorities.keys[issuer.key_id])
         how = algorithm(key, bits, pss=pss)
-        serial = building.new_serial()
+        serial = certificate_builder.new_serial()
         urls = await self.urls(storage, issuer.id, issuer.urls)
-        der_ = await building.sign_certificate(plan, serial, issuer, urls, key, how)
+        der_ = await certificate_builder.sign_certificate(plan, serial, issuer, urls, key, how)
         limited = constraints.check(der_, issuer, authorities.parents(issuer))
-        warnings = [*plan.lifetime.warnings, *building.warnings_about(plan), *limited]
+        warnings = [*plan.lifetime.warnings, *certificate_builder.warnings_about(plan), *limited]
         return Issued(der_, serial_text(serial), plan.lifetime, issuer, authorities.chain(issuer), warnings)
 
     async def private_key(self, key: Key) -> PrivateKey:
@@ -280,15 +280,15 @@ def _check_key(key: PublicKey, role: RoleFields) -> None:
 def _extensions(role: RoleFields, *, flags: bool = True) -> Extensions:
     """Build the extensions that a role defines, such as key usage. ``flags``: include ``server_flag`` and the like."""
     found: list[tuple[x509.ExtensionType, bool]] = []
-    usage = usages.key_usage(tuple(role.key_usage))
+    usage = x509_extensions.key_usage(tuple(role.key_usage))
     if usage is not None:
         found.append((usage, True))
     names = [usage for flag, usage in FLAGS.items() if flags and getattr(role, flag)]
-    if extended := usages.extended((*names, *role.ext_key_usage), tuple(role.ext_key_usage_oids)):
+    if extended := x509_extensions.extended((*names, *role.ext_key_usage), tuple(role.ext_key_usage_oids)):
         found.append((x509.ExtendedKeyUsage(extended), False))
     if role.basic_constraints_valid_for_non_ca:
         found.append((x509.BasicConstraints(False, None), True))
-    if policies := usages.policies(role.policy_identifiers):
+    if policies := x509_extensions.policies(role.policy_identifiers):
         found.append((policies, False))
     return found
 

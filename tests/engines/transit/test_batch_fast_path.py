@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import orjson
 import pytest
-from caveau.engines.transit import bulk
+from caveau.engines.transit import batch_fast_path
 from caveau.engines.transit.keytypes import KEY_TYPES, pkcs8
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -23,7 +23,7 @@ async def test_every_plaintext_is_encrypted_in_its_place(transit, kind, count):
     await transit("update", "keys/k", type=kind)
     await transit("update", "keys/k/rotate")
     texts = [base64.b64encode(b"%d" % n).decode() for n in range(count)]
-    assert await bulk.encrypt(await transit.key(), [{"plaintext": text} for text in texts])
+    assert await batch_fast_path.encrypt(await transit.key(), [{"plaintext": text} for text in texts])
     answer = await transit("update", "encrypt/k", batch_input=[{"plaintext": text} for text in texts])
     results = answer.data["batch_results"]
     assert all(each.keys() == {"ciphertext", "key_version", "reference"} for each in results)
@@ -43,13 +43,13 @@ async def test_every_plaintext_is_encrypted_in_its_place(transit, kind, count):
 )  # fmt: skip
 async def test_unusual_batches_are_encrypted_one_by_one(transit, items):
     await transit("update", "keys/k")
-    assert await bulk.encrypt(await transit.key(), items) is None
+    assert await batch_fast_path.encrypt(await transit.key(), items) is None
 
 
 @pytest.mark.parametrize("body", [{"derived": True}, {"type": "rsa-2048"}, {"type": "ed25519"}])
 async def test_batches_for_other_keys_are_encrypted_one_by_one(transit, body):
     await transit("update", "keys/k", body)
-    assert await bulk.encrypt(await transit.key(), [{"plaintext": "YQ=="}]) is None
+    assert await batch_fast_path.encrypt(await transit.key(), [{"plaintext": "YQ=="}]) is None
 
 
 @pytest.mark.parametrize("kind", _AEADS)
@@ -57,7 +57,7 @@ async def test_ciphertexts_are_decrypted_as_one_by_one(transit, kind):
     await transit("update", "keys/k", type=kind)
     items = [{"ciphertext": await transit.encrypt(b"%d" % n)} for n in range(401)]
     await transit("update", "keys/k/rotate")
-    answer = await bulk.decrypt(await transit.key(), items)
+    answer = await batch_fast_path.decrypt(await transit.key(), items)
     one_by_one = [{**item, "reference": ""} for item in items]  # the reference needs a look
     expected = (await transit("update", "decrypt/k", batch_input=one_by_one)).data["batch_results"]
     assert orjson.loads(orjson.dumps(answer["batch_results"])) == expected
@@ -68,15 +68,15 @@ async def test_ciphertexts_that_need_a_look(transit):
     first = await transit.encrypt()
     await transit("update", "keys/k/rotate")
     second, key = await transit.encrypt(), await transit.key()
-    assert await bulk.decrypt(key, [{"ciphertext": first}] * 2)
+    assert await batch_fast_path.decrypt(key, [{"ciphertext": first}] * 2)
     for texts in (
         [], [""], [5], ["vault:v1"], ["vault:v9:YQ=="], ["vault:v1:"], ["vault:v1:YQ=="], [first, second], [first, ""],
         [f"{first}\n{first}"], [first, f"{first}\n"], [first[:-4]], [first + "===="],
     ):  # fmt: skip
-        assert await bulk.decrypt(key, [{"ciphertext": text} for text in texts]) is None, texts
-    assert await bulk.decrypt(key, [{"ciphertext": first, "context": ""}]) is None
+        assert await batch_fast_path.decrypt(key, [{"ciphertext": text} for text in texts]) is None, texts
+    assert await batch_fast_path.decrypt(key, [{"ciphertext": first, "context": ""}]) is None
     await transit("update", "keys/k/config", min_decryption_version=2)
-    assert await bulk.decrypt(await transit.key(), [{"ciphertext": first}]) is None
+    assert await batch_fast_path.decrypt(await transit.key(), [{"ciphertext": first}]) is None
 
 
 @pytest.mark.parametrize("more", [{}, {"key_version": 1}, {"marshaling_algorithm": "jws"}])
@@ -96,7 +96,7 @@ async def test_signatures_match_published_vectors(transit):
         secret, _, message, signed, _ = line.split(":")
         material = pkcs8(Ed25519PrivateKey.from_private_bytes(bytes.fromhex(secret)[:32]))
         key = key.changed(versions={1: replace(key.latest, material=material)})
-        data = await bulk.sign(key, 0, [{"input": base64.b64encode(bytes.fromhex(message)).decode()}])
+        data = await batch_fast_path.sign(key, 0, [{"input": base64.b64encode(bytes.fromhex(message)).decode()}])
         (answer,) = orjson.loads(orjson.dumps(data["batch_results"]))
         assert base64.b64decode(answer["signature"].removeprefix("vault:v1:")).hex() + message == signed
 

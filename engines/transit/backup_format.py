@@ -24,9 +24,9 @@ from ...framework.clock import parse_rfc3339, rfc3339, utc_rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.offload import make, run_in_thread
 from ..rsa_keys import is_consistent
-from .key import CONVERGENT, COUNTER_HMAC, HKDF_SHA256, Key, PublicKey, Version, public_text
+from .key_material import check_pair, check_size
 from .keytypes import KEY_TYPES, KeyType, pkcs8
-from .material import check_pair, check_size
+from .named_key import CONVERGENT, COUNTER_HMAC, HKDF_SHA256, Key, PublicKey, Version, public_text
 
 T = TypeVar("T")
 
@@ -187,10 +187,13 @@ def _entry(**known: Any) -> dict[str, Any]:
 def _dump_version(version: Version) -> dict[str, Any]:
     dumpers = {"": _dump_symmetric, "ed25519": _dump_ed25519, "ecdsa": _dump_ecdsa, "rsa": _dump_rsa}
     return _entry(
-        hmac_key=b64encode_as_string(version.hmac_key), time=version.created, creation_time=int(parse_rfc3339(version.created)),
-        convergent_version=version.convergent, certificate_chain=[*map(b64encode_as_string, version.certificates)] or None,
+        hmac_key=b64encode_as_string(version.hmac_key),
+        time=version.created,
+        creation_time=int(parse_rfc3339(version.created)),
+        convergent_version=version.convergent,
+        certificate_chain=[*map(b64encode_as_string, version.certificates)] or None,
         **dumpers[version.type.family](version),
-    )  # fmt: skip
+    )
 
 
 def _load_version(type_: KeyType, entry: Mapping[str, Any], *, convergent: bool, nonces: int, kdf: str) -> Version:

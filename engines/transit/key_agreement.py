@@ -14,8 +14,8 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update
-from .key import Key, Version
 from .keytypes import KEY_TYPES
+from .named_key import Key, Version
 from .store import KeyName, Keys
 
 

@@ -19,7 +19,7 @@ from cryptography import x509
 
 from ....framework.base64text import for_url
 from ....framework.http_client import HttpClient, TransportError, read_body
-from ..signing_requests import DAMAGED
+from ..csr_parser import DAMAGED
 from .network import Network
 from .problems import ConnectionFailed, IncorrectResponse, TlsFailed
 

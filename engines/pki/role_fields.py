@@ -10,13 +10,13 @@ from ...framework.cidr import network
 from ...framework.errors import InvalidRequest
 from ...framework.params import Field, Params
 from ...framework.wire import LIMITS, LIST, SECONDS, Wire
-from . import signatures, subject, usages
+from . import signature_algorithms, subject, x509_extensions
 from .authorities import DEFAULT
 from .keypairs import check_kind
 from .lifetimes import moment
 from .names import other_names
 
-POLICIES = Wire("slice", LIST.schema, usages.read_policies, list)
+POLICIES = Wire("slice", LIST.schema, x509_extensions.read_policies, list)
 
 SIZELESS = ("any", "ed25519")
 """Values of ``key_type`` for which ``key_bits`` has no meaning. It is stored as it was written, because Terraform
@@ -159,7 +159,7 @@ def complete(fields: dict[str, Any]) -> list[str]:
     if fields["key_type"] not in SIZELESS:
         fields["key_bits"] = check_kind(fields["key_type"], fields["key_bits"])
     by_flag = [usage for flag, usage in FLAGS.items() if fields[flag]]
-    usages.extended((*by_flag, *fields["ext_key_usage"]), tuple(fields["ext_key_usage_oids"]))
+    x509_extensions.extended((*by_flag, *fields["ext_key_usage"]), tuple(fields["ext_key_usage_oids"]))
     if fields["allowed_other_sans"] != ["*"]:
         other_names(fields["allowed_other_sans"], "allowed_other_sans")
     for block in fields["allowed_ip_sans_cidr"]:
@@ -173,7 +173,11 @@ def complete(fields: dict[str, Any]) -> list[str]:
         raise InvalidRequest("serial_number_source must be json-csr or json")
     _check_validations(fields["cn_validations"])
     _check_bounds(fields)
-    warnings = [*subject.warnings_about(fields), *usages.warnings_about(fields), *signatures.warnings_about(fields)]
+    warnings = [
+        *subject.warnings_about(fields),
+        *x509_extensions.warnings_about(fields),
+        *signature_algorithms.warnings_about(fields),
+    ]
     warnings += [
         f"No name matches {domain[:128]} in allowed_domains: a domain has neither a scheme nor a path."
         for domain in fields["allowed_domains"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.engines.pki import signing_requests
+from caveau.engines.pki import csr_parser
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.pki import raw_der
 from caveau.tests.rsa_keys import RSA
@@ -55,16 +55,16 @@ def test_the_version_that_older_clients_send(rsa_key):
 
 
 def check(raw: bytes) -> None:
-    read = signing_requests.read(raw)
+    read = csr_parser.read(raw)
     assert (read.names.common_name, read.is_signed()) == ("app.example.com", True)
-    assert not signing_requests.read(raw.replace(b"app.example.com", b"abc.example.com")).is_signed()
+    assert not csr_parser.read(raw.replace(b"app.example.com", b"abc.example.com")).is_signed()
 
 
 def test_names_that_are_no_uris():
     """Many programs refuse a whole certificate because of one."""
     names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier("spiffe://example.com/a b")])
     csr = x509.CertificateSigningRequestBuilder(x509.Name([])).add_extension(names, False).sign(RSA, hashes.SHA256())
-    read = signing_requests.read(csr.public_bytes(Encoding.DER))
+    read = csr_parser.read(csr.public_bytes(Encoding.DER))
     with pytest.raises(InvalidRequest, match="not a valid URI"):
         _ = read.names
 
@@ -73,9 +73,9 @@ def test_unknown_signature_algorithm():
     raw = request(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     changed = raw.replace(raw_der.oid("1.2.840.10045.4.3.2"), raw_der.oid("1.2.840.10045.4.3.127"))
     with pytest.raises(InvalidRequest, match="unsupported signature algorithm"):
-        signing_requests.read(changed).is_signed()
+        csr_parser.read(changed).is_signed()
 
 
 def test_unsupported_key():
     with pytest.raises(InvalidRequest, match="unsupported kind of key"):
-        signing_requests.read(request(dsa.generate_private_key(2048), hashes.SHA256()))
+        csr_parser.read(request(dsa.generate_private_key(2048), hashes.SHA256()))

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.errors import InvalidRequest
 from . import pem
-from .issuing import Issued
+from .issuance import Issued
 from .keypairs import PrivateKey, kind, private_text
 
 

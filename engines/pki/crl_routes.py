@@ -12,11 +12,11 @@ from ...framework.params import Field, NoParams, Params
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
 from ...framework.wire import parse_duration
-from . import crl
+from . import crl_builder
 from .authorities import DEFAULT
-from .conditional import conditional
+from .conditional_requests import conditional
+from .crl_store import DEFAULTS, DELTA, SETTINGS, WHOLE, CannotSign, Status, signs_crls
 from .fields import PathIssuer
-from .status import DEFAULTS, DELTA, SETTINGS, WHOLE, CannotSign, Status, signs_crls
 
 _DER, _PEM = "application/pkix-crl", "application/x-pem-file"
 
@@ -63,13 +63,13 @@ class CrlRoutes(Status):
     @conditional(WHOLE)
     async def read_issuers_crl(self, req: Request, p: PathIssuer) -> dict[str, Any]:
         """Show the CRL of an issuer (no token needed)."""
-        return {"crl": crl.pem(await self._of(req, p.issuer_ref, WHOLE)) + "\n"}
+        return {"crl": crl_builder.pem(await self._of(req, p.issuer_ref, WHOLE)) + "\n"}
 
     @read("issuer/{issuer_ref}/crl/delta", auth=False)
     @conditional(DELTA)
     async def read_issuers_delta(self, req: Request, p: PathIssuer) -> dict[str, Any]:
         """Show the delta CRL of an issuer (no token needed)."""
-        return {"crl": crl.pem(await self._of(req, p.issuer_ref, DELTA)) + "\n"}
+        return {"crl": crl_builder.pem(await self._of(req, p.issuer_ref, DELTA)) + "\n"}
 
     @read("issuer/{issuer_ref}/crl/der", auth=False)
     @conditional(WHOLE)
@@ -148,7 +148,7 @@ class CrlRoutes(Status):
 
 
 def _answer(der: bytes, *, pem: bool, end: str = "") -> Response:
-    body = (crl.pem(der) + end).encode() if der and pem else der
+    body = (crl_builder.pem(der) + end).encode() if der and pem else der
     return Response(body=body, content_type=_PEM if pem else _DER, status=200 if body else 204)
 
 

@@ -7,9 +7,9 @@ from typing import Annotated
 from ....framework.errors import InvalidRequest
 from ....framework.messages import Response
 from ....framework.params import Field, Params
-from ..issuing import Wishes
+from ..csr_parser import SigningRequest
+from ..issuance import Wishes
 from ..names import Names
-from ..signing_requests import SigningRequest
 from .exchange import Call, resource
 from .jws import decode, public_key
 from .orders import OrderId, OrderRoutes

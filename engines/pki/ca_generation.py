@@ -15,16 +15,16 @@ from ...framework.params import Field, Params
 from ...framework.storage import ReadView
 from ...framework.wire import LIMITS, SECONDS
 from ..external_keys import public_key
-from . import building, constraints, signatures, subject, usages
+from . import certificate_builder, constraints, signature_algorithms, subject, x509_extensions
 from .authorities import DEFAULT, Authorities, Issuer, Key, new_key
 from .fields import FormatFields, KeyFields, LifetimeFields, NameFields, SignatureFields, SubjectFields, UsageFields
-from .issuing import Issuing
+from .issuance import Issuing
 from .keypairs import check_key, generate
 from .lifetimes import Lifetime, lifetime
 from .names import Names, asked
-from .role import RoleFields
+from .role_fields import RoleFields
 from .store import URLS, new_id
-from .usages import Extensions
+from .x509_extensions import Extensions
 
 NO_URLS = (
     "This mount hasn't configured any authority information access (AIA) fields; this may make it harder for systems to"
@@ -181,7 +181,7 @@ def subject_of(
     if above is not None and not p.exclude_cn_from_sans:
         more = names.with_common_name()
         names = names if constraints.forbidding(more, above) else more
-    return subject_name, building.alternative_names(names, subject_name)
+    return subject_name, certificate_builder.alternative_names(names, subject_name)
 
 
 def warnings_about(p: AuthorityFields) -> list[str]:
@@ -190,17 +190,17 @@ def warnings_about(p: AuthorityFields) -> list[str]:
     return [
         *asked(p).warnings,
         *subject.warnings_about(fields),
-        *usages.warnings_about(fields),
-        *signatures.warnings_about(fields),
+        *x509_extensions.warnings_about(fields),
+        *signature_algorithms.warnings_about(fields),
     ]
 
 
 def authority_extensions(p: ConstraintFields, most: int | None, key_usages: Sequence[str] = ()) -> Extensions:
     """Return the extensions for the use of an issuer's certificate. ``most``: maximum path length; None: no limit.
     ``key_usages``: names in addition to those in ``p``."""
-    usage = usages.key_usage((*p.key_usage, *key_usages), authority=True)
+    usage = x509_extensions.key_usage((*p.key_usage, *key_usages), authority=True)
     assert usage is not None
     found: list[tuple[x509.ExtensionType, bool]] = [(x509.BasicConstraints(True, most), True), (usage, True)]
-    if extended := usages.extended(tuple(p.ext_key_usage), tuple(p.ext_key_usage_oids)):
+    if extended := x509_extensions.extended(tuple(p.ext_key_usage), tuple(p.ext_key_usage_oids)):
         found.append((x509.ExtendedKeyUsage(extended), False))
     return [*found, *constraints.extension(vars(p))]

@@ -10,9 +10,9 @@ import os
 import ssl
 
 import pytest
+from caveau.engines.pki.acme.challenges import dns_01, http_01, tls_alpn_01
 from caveau.engines.pki.acme.network import Network
 from caveau.engines.pki.acme.problems import ConnectionFailed, DnsFailed, IncorrectResponse, TlsFailed
-from caveau.engines.pki.acme.proofs import dns_01, http_01, tls_alpn_01
 from caveau.tests.engines.pki.acme.client import b64, new_key
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization

@@ -15,9 +15,9 @@ from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.tools import OFF_LOOP
 from . import batch
-from .key import BAD_CONTEXT, Key
 from .macs import check_cmac, cmac_of, hmac_of, item_length, same
-from .signatures import SchemeParams, signer
+from .named_key import BAD_CONTEXT, Key
+from .sign_routes import SchemeParams, signer
 from .store import Keys
 
 Check = Callable[[batch.Item, bytes], bool]

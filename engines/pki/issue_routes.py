@@ -9,12 +9,12 @@ from ...framework.leases import revoke
 from ...framework.messages import Lease, Request, Response
 from ...framework.params import Field
 from ...framework.routes import update
-from . import answers, pem
+from . import pem, responses
 from .fields import FormatFields, LifetimeFields, NameFields, PathIssuer, SignatureFields, UsageFields
-from .issuing import Issued, Issuing
+from .issuance import Issued, Issuing
 from .keypairs import PublicKey, generate
 from .names import Names, asked
-from .role import ALLOW_ALL, FIELDS, JSON, KEY_USAGE, RoleFields
+from .role_fields import ALLOW_ALL, FIELDS, JSON, KEY_USAGE, RoleFields
 
 _ENDING = 5  # seconds; a certificate that expires sooner does not need to be revoked
 
@@ -60,7 +60,7 @@ class IssueRoutes(Issuing):
     @update("issue/{role}", "issuer/{issuer_ref}/issue/{role}")
     async def issue(self, req: Request, p: Issue) -> Response:
         """Generate a key and issue a certificate for it."""
-        answers.check_format(p.format)
+        responses.check_format(p.format)
         role = await self.need_role(req.storage, p.role)
         warnings = []
         type_, bits = role.key_type, role.key_bits
@@ -71,13 +71,13 @@ class IssueRoutes(Issuing):
         names = asked(p)
         private = await generate(type_, bits)
         issued = await self._signed(req, p, role, names, private.public_key())
-        key = answers.key(private, p.format, p.private_key_format)
+        key = responses.key(private, p.format, p.private_key_format)
         return self._answer(issued, p, role, key, warnings)
 
     @update("sign/{role}", "issuer/{issuer_ref}/sign/{role}")
     async def sign_csr(self, req: Request, p: Sign) -> Response:
         """Issue a certificate for a signing request. The private key stays with the client."""
-        answers.check_format(p.format)
+        responses.check_format(p.format)
         role = await self.need_role(req.storage, p.role)
         csr = await self.signing_request(pem.request(p.csr))
         names, warnings = _merge(csr.names, asked(p), role)
@@ -89,7 +89,7 @@ class IssueRoutes(Issuing):
     @update("sign-verbatim[/{role}]", "issuer/{issuer_ref}/sign-verbatim[/{role}]")
     async def sign_as_it_is(self, req: Request, p: Verbatim) -> Response:
         """Sign a request with any names. Only for clients that may get any certificate."""
-        answers.check_format(p.format)
+        responses.check_format(p.format)
         rules = await self.need_role(req.storage, p.role) if p.role else ALLOW_ALL
         rules = RoleFields(**{name: getattr(rules, name) for name in FIELDS} | {
             "key_usage": p.key_usage, "ext_key_usage": p.ext_key_usage, "ext_key_usage_oids": p.ext_key_usage_oids,
@@ -126,7 +126,7 @@ class IssueRoutes(Issuing):
         )
 
     def _answer(self, issued: Issued, p: Leaf, role: RoleFields, key: dict[str, str], warnings: list[str]) -> Response:
-        data = answers.issued(issued, p.format, key, without_roots=p.remove_roots_from_chain)
+        data = responses.issued(issued, p.format, key, without_roots=p.remove_roots_from_chain)
         data["authority_key_id"] = issued.issuer.key_identifier.hex(":")
         lease = None
         if role.generate_lease and not role.no_store:

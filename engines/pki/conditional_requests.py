@@ -21,7 +21,7 @@ Handler = Callable[[Any, Request, Any], Awaitable[Any]]
 
 
 def conditional(crl: str = "") -> Callable[[Handler], Handler]:
-    """Declare a read of a CRL (``crl`` is its kind, see ``status``), or else of the certificate of an issuer."""
+    """Declare a read of a CRL (``crl`` is its kind, see ``crl_store``), or else of the certificate of an issuer."""
 
     def mark(handler: Handler) -> Handler:
         @functools.wraps(handler)

@@ -20,8 +20,8 @@ from pybase64 import b64encode_as_string
 from ...framework.errors import InvalidRequest
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
-from .key import PrivateKey, PublicKey, Version
 from .keytypes import HMAC_SIZES, KeyType, pair_label, pkcs8
+from .named_key import PrivateKey, PublicKey, Version
 
 FORMATS: Final = ("", "raw", "der", "pem")
 """Formats for exports. Empty means the usual format for the type of key."""

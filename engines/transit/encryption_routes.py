@@ -17,12 +17,12 @@ from ...framework.routes import update
 from ...framework.secret_keeper import nothing
 from ...framework.storage import View
 from ...framework.wire import INT
-from . import batch, bulk
+from . import batch, batch_fast_path
 from .encryption import sealer
 from .external import opened, thread
-from .key import BAD_CONTEXT, Key, versioned
 from .keys import KeyRoutes
 from .keytypes import EXTERNAL, key_type
+from .named_key import BAD_CONTEXT, Key, versioned
 from .store import KeyName
 
 _NO_PLAINTEXT, _NO_CIPHERTEXT = "missing plaintext to encrypt", "missing ciphertext to decrypt"
@@ -81,7 +81,7 @@ class CipherRoutes(KeyRoutes):
         if key is NOT_ASKED:
             key = await self.find(req.storage, p.name)
         if p.batch_input is not None:
-            if key is not None and (answer := await bulk.encrypt(key, p.batch_input)):
+            if key is not None and (answer := await batch_fast_path.encrypt(key, p.batch_input)):
                 return answer
             batch.require(p.batch_input, "plaintext", _NO_PLAINTEXT)
             derived = _have_contexts(p.batch_input)
@@ -105,7 +105,7 @@ class CipherRoutes(KeyRoutes):
             raise InvalidRequest(_NO_CIPHERTEXT)
         key = await opened(await self.need(req.storage, p.name), self.context.system)
         if p.batch_input is not None:
-            if answer := await bulk.decrypt(key, p.batch_input):
+            if answer := await batch_fast_path.decrypt(key, p.batch_input):
                 return answer
             batch.require(p.batch_input, "ciphertext", _NO_CIPHERTEXT)
             return await batch.answer(

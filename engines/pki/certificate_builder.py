@@ -15,8 +15,8 @@ from .authorities import Issuer
 from .keypairs import PrivateKey, PublicKey, check_key
 from .lifetimes import Lifetime
 from .names import Names
-from .signatures import Algorithm, run_signing, sign, sign_amended
-from .usages import Extensions, extension_list
+from .signature_algorithms import Algorithm, run_signing, sign, sign_amended
+from .x509_extensions import Extensions, extension_list
 
 _ISSUER_EXTENSIONS = (
     x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess, x509.CRLDistributionPoints, x509.FreshestCRL,

@@ -6,7 +6,7 @@ import asyncio
 from datetime import UTC, datetime
 
 import pytest
-from caveau.engines.pki import issuing
+from caveau.engines.pki import issuance
 from caveau.framework.errors import InvalidRequest, Unavailable
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -201,7 +201,7 @@ async def test_certificates_that_do_not_tell_the_key_of_their_issuer_are_in_its_
     assert serials(await crl(pki)) == {8}
 
     with monkeypatch.context() as earlier:  # as revocations were stored before
-        earlier.setattr(issuing, "known_authority", lambda authorities, certificate, named: named)
+        earlier.setattr(issuance, "known_authority", lambda authorities, certificate, named: named)
         began = (await pki.post("revoke", certificate=other))["revocation_time"]
     assert serials(await crl(pki)) == {8}
     clock.advance(5)

@@ -18,7 +18,7 @@ from ...framework.records import dataclass
 from .der import csr_with_version_0, signed_content
 from .keypairs import PublicKey, check_key
 from .names import Address, Names, OtherName, alternative_names, plain, unique, uris
-from .usages import Extensions
+from .x509_extensions import Extensions
 
 DAMAGED = (
     ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,

@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID, SignatureAlgorithmOID
 
 from ..authorities import spki
+from ..csr_parser import SigningRequest
 from ..keypairs import kind
-from ..signing_requests import SigningRequest
 
 _SUBJECT = {
     "Country": NameOID.COUNTRY_NAME, "Organization": NameOID.ORGANIZATION_NAME,

@@ -26,11 +26,11 @@ from ...framework.offload import run_in_thread
 from ...framework.slices import Slices
 from ...framework.storage import ReadView, View
 from ...framework.wire import parse_duration
-from . import crl
+from . import crl_builder
 from .authorities import CRL_SIGNING, Authorities, Issuer
-from .crl import List
-from .issuing import Issuing
-from .signatures import named_algorithm, run_signing_in_thread
+from .crl_builder import List
+from .issuance import Issuing
+from .signature_algorithms import named_algorithm, run_signing_in_thread
 from .store import CRLS, REVOKED_BY
 
 _log = logging.getLogger(__name__)
@@ -132,7 +132,7 @@ class Status(Issuing):
         new: list[str] = []
         if delta_alone and WHOLE in state:
             whole = await storage.get(place + WHOLE) or b""
-            new = await run_in_thread(crl.since, whole, int(state[WHOLE]["begins"]) - _LATE, revoked)
+            new = await run_in_thread(crl_builder.since, whole, int(state[WHOLE]["begins"]) - _LATE, revoked)
         else:
             entries = await _entries(revoked)
             found = List(state["number"] - 1, now, ends, entries, deltas=urls.delta_crl_distribution_points)
@@ -157,7 +157,7 @@ class Status(Issuing):
         signer = self.crl_signer(authorities, issuer)
         key = await self.private_key(authorities.keys[signer.key_id])
         how = named_algorithm(key, signer.revocation_signature_algorithm)
-        return await run_signing_in_thread(key, crl.sign, found, signer, key, how)
+        return await run_signing_in_thread(key, crl_builder.sign, found, signer, key, how)
 
     def crl_signer(self, authorities: Authorities, issuer: Issuer) -> Issuer:
         """Return ``issuer`` or another issuer of the same authority that may sign CRLs; raises CannotSign."""
@@ -171,7 +171,7 @@ class Status(Issuing):
         )
 
     async def _revoked(self, storage: ReadView, issuer: Issuer) -> Sequence[str]:
-        """Return the names of the revoked certificates of an authority, for ``crl.entry``."""
+        """Return the names of the revoked certificates of an authority, for ``crl_builder.entry``."""
         return await storage.list(f"{REVOKED_BY}{issuer.authority}/")
 
 
@@ -180,7 +180,7 @@ async def _entries(revoked: Sequence[str]) -> list[x509.RevokedCertificate]:
     because it would hold the GIL."""
     entries, slices = [], Slices()
     for name in revoked:
-        entries.append(crl.entry(name))
+        entries.append(crl_builder.entry(name))
         await slices.next()
     return entries
 

@@ -5,14 +5,14 @@ import secrets
 from pathlib import Path
 
 import pytest
-from caveau.engines.transit import wrapping
+from caveau.engines.transit import key_wrapping
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.rsa_keys import RSA as OWN
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.keywrap import aes_key_wrap_with_padding
 
 VECTORS = json.loads((Path(__file__).parent / "vectors" / "wrapping.json").read_text())
-SHA256 = wrapping.oaep("SHA256")
+SHA256 = key_wrapping.oaep("SHA256")
 
 
 @pytest.mark.parametrize("vector", VECTORS["kwp"], ids=range(len(VECTORS["kwp"])))
@@ -21,9 +21,9 @@ def test_aes_kwp_is_that_of_nist(vector):
     both = OWN.public_key().encrypt(kek, SHA256) + wrapped
     if key is None:
         with pytest.raises(InvalidRequest, match="changed"):
-            wrapping.unwrap(both, OWN, SHA256)
+            key_wrapping.unwrap(both, OWN, SHA256)
     else:
-        assert wrapping.unwrap(both, OWN, SHA256) == key
+        assert key_wrapping.unwrap(both, OWN, SHA256) == key
 
 
 @pytest.mark.parametrize("name", VECTORS["oaep"])
@@ -32,7 +32,7 @@ def test_oaep_is_that_of_rsa_laboratories(name):
     crt = rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q)
     key = rsa.RSAPrivateNumbers(p, q, d, *crt, rsa.RSAPublicNumbers(65537, p * q)).private_key()
     for case in VECTORS["oaep"][name]["cases"]:
-        assert key.decrypt(bytes.fromhex(case["encrypted"]), wrapping.oaep(name.lower())) == bytes.fromhex(
+        assert key.decrypt(bytes.fromhex(case["encrypted"]), key_wrapping.oaep(name.lower())) == bytes.fromhex(
             case["message"]
         )
 
@@ -40,21 +40,21 @@ def test_oaep_is_that_of_rsa_laboratories(name):
 @pytest.mark.parametrize("name", ["SHA1", "sha224", "Sha256", "SHA384", "sha512"])
 def test_what_is_wrapped_is_unwrapped(name):
     key = secrets.token_bytes(37)
-    padding = wrapping.oaep(name)
-    assert wrapping.unwrap(wrapping.wrap(key, OWN.public_key(), padding), OWN, padding) == key
+    padding = key_wrapping.oaep(name)
+    assert key_wrapping.unwrap(key_wrapping.wrap(key, OWN.public_key(), padding), OWN, padding) == key
 
 
 @pytest.mark.parametrize("name", ["", "MD5", "SHA-256", "SHA3-256"])
 def test_no_other_hash(name):
     with pytest.raises(InvalidRequest, match="unknown hash function"):
-        wrapping.oaep(name)
+        key_wrapping.oaep(name)
 
 
 REFUSED = [
     (b"", "too short"),
     (bytes(256), "too short"),
     (bytes(300), "was not wrapped for this wrapping key"),
-    (wrapping.wrap(b"k" * 32, OWN.public_key(), wrapping.oaep("SHA512")), "was not wrapped for this"),
+    (key_wrapping.wrap(b"k" * 32, OWN.public_key(), key_wrapping.oaep("SHA512")), "was not wrapped for this"),
     (
         OWN.public_key().encrypt(b"k" * 16, SHA256) + aes_key_wrap_with_padding(b"k" * 16, b"x" * 32),
         "ephemeral AES key to be 256-bit",
@@ -66,4 +66,4 @@ REFUSED = [
 @pytest.mark.parametrize(("wrapped", "problem"), REFUSED, ids=range(len(REFUSED)))
 def test_what_cannot_be_unwrapped_is_refused(wrapped, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        wrapping.unwrap(wrapped, OWN, SHA256)
+        key_wrapping.unwrap(wrapped, OWN, SHA256)

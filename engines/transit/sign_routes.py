@@ -12,11 +12,11 @@ from ...framework.messages import Request, Response, with_warning
 from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.tools import OFF_LOOP
-from . import batch, bulk
+from . import batch, batch_fast_path
 from .encryption import NO_CONTEXT
 from .external import opened, thread
-from .key import BAD_CONTEXT, Key, PrivateKey, Version, public_text
 from .keytypes import KeyType
+from .named_key import BAD_CONTEXT, Key, PrivateKey, Version, public_text
 from .signing import Scheme, scheme
 from .store import KeyName, Keys
 
@@ -81,7 +81,7 @@ class SignRoutes(Keys):
 
     async def _sign(self, key: Key, how: Scheme, p: Sign) -> Response | dict[str, Any]:
         if p.batch_input is not None:
-            if not how.jws and (answer := await bulk.sign(key, p.key_version, p.batch_input)):
+            if not how.jws and (answer := await batch_fast_path.sign(key, p.key_version, p.batch_input)):
                 return answer
             work = partial(_sign_item, key, how, p.key_version)
             return await batch.answer(p.batch_input, work, failure={"key_version": 0}, thread=thread(key.type))
