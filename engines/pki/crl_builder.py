@@ -80,16 +80,16 @@ def sign(contents: List, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) 
     elif contents.deltas:
         extensions.append((x509.FreshestCRL(distribution_points(contents.deltas)), False))
 
-    def chunk_builder(start: int) -> x509.CertificateRevocationListBuilder:
+    def chunk_builder(start: int, crl_extensions: Extensions) -> x509.CertificateRevocationListBuilder:
         return x509.CertificateRevocationListBuilder(
             issuer_name=issuer.subject,
             last_update=der.utc_datetime(contents.begins - _EARLIER),
             next_update=der.utc_datetime(contents.ends),
-            extensions=extension_list([*extensions, *contents.extensions]),
+            extensions=extension_list(crl_extensions),
             revoked_certificates=list(contents.entries[start : start + _ENTRIES_PER_CHUNK]),
         )
 
-    first_chunk = signature_algorithms.sign(chunk_builder(0), key, algorithm)
+    first_chunk = signature_algorithms.sign(chunk_builder(0, [*extensions, *contents.extensions]), key, algorithm)
     if len(contents.entries) <= _ENTRIES_PER_CHUNK:
         return first_chunk
     # The builder encodes entries only as part of a signed CRL. So each chunk becomes a CRL of its own, signed with a
@@ -97,7 +97,9 @@ def sign(contents: List, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) 
     # ``first_chunk``, which has the right signature algorithm, and the result is signed again.
     throwaway_key = Ed25519PrivateKey.generate()
     chunks = (
-        signature_algorithms.sign(chunk_builder(start), throwaway_key, signature_algorithms.algorithm(throwaway_key))
+        signature_algorithms.sign(
+            chunk_builder(start, extensions), throwaway_key, signature_algorithms.algorithm(throwaway_key)
+        )
         for start in range(0, len(contents.entries), _ENTRIES_PER_CHUNK)
     )
     return signature_algorithms.sign_amended(first_chunk, der.tbs_with_entries(first_chunk, chunks), key, algorithm)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import Annotated
+from typing import Annotated, cast
 
 from cryptography import x509
 from cryptography.hazmat import asn1
@@ -107,7 +107,7 @@ def nonconforming_attribute(oid: x509.ObjectIdentifier, value: str, *, printable
     """
     attribute = _AttributeTypeAndValue(type=oid, value=asn1.PrintableString(value) if printable else value)
     (parsed,) = x509.Name.from_bytes(asn1.encode_der(_SingleAttributeName(rdn=asn1.SetOf([attribute]))))
-    return parsed
+    return cast("x509.NameAttribute[str]", parsed)
 
 
 def public_key_bits(spki: bytes) -> bytes:
