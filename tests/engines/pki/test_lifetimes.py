@@ -7,7 +7,7 @@ from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest
 
 from .conftest import YEAR
-from .test_issue import csr
+from .test_issue_routes import csr
 
 DAY = 86400
 FAR = "2034-01-01T00:00:00Z"

@@ -6,7 +6,7 @@ import base64
 import hashlib
 
 import pytest
-from caveau.engines.transit import mac
+from caveau.engines.transit import macs
 from caveau.engines.transit.signing import HASHES, NO_HASH, scheme
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.rsa_keys import RSA
@@ -56,7 +56,7 @@ def test_ecdsa_agrees_with_nist_about_which_signatures_are_right():
         expected = v["Result"].startswith("P")
         signature = r.to_bytes(size) + s.to_bytes(size)
         assert accepted(how(name, marshaling="jws"), key, signature, bytes.fromhex(v["Msg"])) is expected
-        digest = hashlib.new(mac.HASHES[name], bytes.fromhex(v["Msg"])).digest()
+        digest = hashlib.new(macs.HASHES[name], bytes.fromhex(v["Msg"])).digest()
         assert accepted(how(name, marshaling="jws", prehashed=True), key, signature, digest) is expected
         right, wrong = right + expected, wrong + (not expected)
     assert right >= 40
@@ -120,7 +120,7 @@ def test_a_jws_of_rfc_7515():
 @pytest.mark.parametrize("algorithm", ["pss", "pkcs1v15"])
 def test_other_code_accepts_what_rsa_keys_sign(rsa_key, name, algorithm, prehashed):
     kind = HASHES[name]
-    data = hashlib.new(mac.HASHES[name], b"data").digest() if prehashed else b"data"
+    data = hashlib.new(macs.HASHES[name], b"data").digest() if prehashed else b"data"
     signature = how(name, algorithm, prehashed=prehashed).sign(rsa_key, data)
     pad = padding.PSS(padding.MGF1(kind), padding.PSS.MAX_LENGTH) if algorithm == "pss" else padding.PKCS1v15()
     rsa_key.public_key().verify(signature, data, pad, Prehashed(kind) if prehashed else kind)
