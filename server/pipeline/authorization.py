@@ -1,4 +1,4 @@
-"""Who sends a request, and what the policies permit."""
+"""Authenticates the token of a request, and applies its ACL policies."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from ..requests.control_group import NeedsApproval
 from ..requests.request import CoreRequest, Incoming
 from ..requests.wrapping import refusal
 from ..tokens.tokens import TokenEntry
-from .refusals import explanation
+from .refusals import denial_hint
 
 DENIED: Final = MultipleErrors("permission denied").args[0]
 
 
 async def authenticate(tenant: Tenant, view: ReadView, incoming: Incoming) -> TokenEntry | None:
-    """The entry of the request's token. None if it is not valid, or not here: for this address or namespace."""
+    """Look up the request's token. Returns None if it is invalid, or not valid for this address or namespace."""
     token = await tenant.tokens.lookup(view, incoming.token)
     if token is None:
         incoming.outcome.invalid_token = True
@@ -42,27 +42,30 @@ async def authenticate(tenant: Tenant, view: ReadView, incoming: Incoming) -> To
 
 
 async def load_policies(req: CoreRequest) -> None:
-    """Compile the policies of the request's token to ``req.acl``, or take this ACL from the cache."""
+    """Set ``req.acl`` to the token's compiled policies, and ``req.acl_path`` to the path that they must allow."""
     tenant, token, path = req.tenant, req.caller, req.incoming.path
     req.acl_path = path
     if token.entity_id or token.later or token.namespace != tenant.namespace.token_id:
         req.acl = await tenant.acl(token)
         req.acl_path = tenant.below(token, path)
         if isinstance(req.root, Transaction) and req.mount.point == "cubbyhole/" and req.acl_path != path:
-            # so that this cubbyhole is deleted together with the token
+            # Record that the token has a cubbyhole in this namespace, so that revoking the token deletes it.
             req.root.put(visits(token.key) + tenant.namespace.id, b"")
     else:
         req.acl = tenant.policies.at_hand(token.policies) or await tenant.policies.acl(tenant.store, token.policies)
 
 
 def authorize(req: CoreRequest, route: Route) -> Decision:
-    """Decide whether the policies permit a request. Raises PermissionDenied, and NeedsApproval if others must agree."""
+    """Check a request against the token's policies, and apply their pagination limit and list filter to it.
+
+    Raises PermissionDenied, or NeedsApproval if a control group must approve the request first.
+    """
     incoming = req.incoming
     decision = req.permissions.decide(
         req.op, req.acl_path, route, names=req.path_names, data=incoming.data, wrap_ttl=incoming.wrap_ttl
     )
     if not decision.allowed:
-        _refuse(req, decision)
+        _deny(req, decision)
     if decision.control is not None and (factors := decision.control.lacks(incoming.approved, sudo=route.sudo)):
         if incoming.outcome.audit is not None:
             incoming.outcome.audit.found(req, decision)
@@ -78,27 +81,28 @@ def authorize(req: CoreRequest, route: Route) -> Decision:
 
 
 def authorize_without_body(req: CoreRequest, route: Route) -> None:
-    """Raise PermissionDenied if no body is permitted. Otherwise, ``authorize`` decides when the body is known."""
+    """Raise PermissionDenied if the policies deny the request with any body. ``authorize`` must still follow."""
     acl, path = req.permissions, req.acl_path
     decision = acl.decide_without_body(req.op, path, route, req.path_names)
     if route.exists and not decision.allowed:  # it may also create something
         decision = acl.decide_without_body("create", path, route, req.path_names)
     if not decision.allowed:
-        _refuse(req, decision)
+        _deny(req, decision)
 
 
-def _refuse(req: CoreRequest, decision: Decision) -> NoReturn:
+def _deny(req: CoreRequest, decision: Decision) -> NoReturn:
+    """Add the policy decision to the audit record, and raise PermissionDenied."""
     if req.incoming.outcome.audit is not None:
         req.incoming.outcome.audit.found(req, decision)
     # The canonical path would reveal that there is a mount, and which names it normalizes.
     path = req.tenant.below(req.caller, req.incoming.requested_path)
-    raise PermissionDenied(DENIED, explanation(req.tenant, req.caller, req.permissions, req.op, path, decision))
+    raise PermissionDenied(DENIED, denial_hint(req.tenant, req.caller, req.permissions, req.op, path, decision))
 
 
 async def error_without_route(
     tenant: Tenant, token: TokenEntry | None, incoming: Incoming, problem: CaveauError
 ) -> CaveauError:
-    """The error for a request without a route. Callers only learn that it has none if their policies cover the path."""
+    """Return the routing error ``problem`` if the token's policies allow the path, and a denial otherwise."""
     if token is None:
         return refusal(incoming)
     acl = await tenant.acl(token)
@@ -108,7 +112,7 @@ async def error_without_route(
         incoming.outcome.audit.decision = decision
     if decision.allowed:
         return problem
-    return PermissionDenied(DENIED, explanation(tenant, token, acl, incoming.op, path, decision))
+    return PermissionDenied(DENIED, denial_hint(tenant, token, acl, incoming.op, path, decision))
 
 
 async def filter_keys(req: CoreRequest, filter_path: str, response: Response) -> None:
@@ -119,12 +123,12 @@ async def filter_keys(req: CoreRequest, filter_path: str, response: Response) ->
     visible, slices = list[str](), Slices()
     for key in req.permissions.visible(filter_path, req.acl_path, data["keys"]):
         await slices.next()
-        if not await _denied_in_another_spelling(req, fill_filter_path(filter_path, req.acl_path, key)):
+        if not await _denied_by_canonical_path(req, fill_filter_path(filter_path, req.acl_path, key)):
             visible.append(key)
     if req.decision is not None and req.decision.filter_before_paging:
         visible = _requested_page(visible, req.incoming.data, req.decision.pagination_limit)
     hidden = frozenset(data["keys"]).difference(visible)
-    response.data = {field: _without(hidden, value) for field, value in data.items()}
+    response.data = {field: _remove_keys(hidden, value) for field, value in data.items()}
 
 
 def _requested_page(keys: list[str], data: Mapping[str, Any], default_limit: int) -> list[str]:
@@ -137,27 +141,27 @@ def _requested_page(keys: list[str], data: Mapping[str, Any], default_limit: int
     return [key for key in keys if key > after][: limit if limit > 0 else None]
 
 
-async def _denied_in_another_spelling(req: CoreRequest, acl_path: str) -> bool:
+async def _denied_by_canonical_path(req: CoreRequest, acl_path: str) -> bool:
     """Return whether a rule for another spelling of a listed name keeps the caller from reading or listing it."""
     namespace = req.tenant.below(req.caller, "")
     resolved = await resolve_any(req.tenant.router, req.root, acl_path.removeprefix(namespace))
     if not resolved.names or not acl_path.startswith(namespace):
         return False
-    needed = "list" if acl_path.endswith("/") else "read"
-    return needed not in req.permissions.capabilities(namespace + resolved.path, resolved.names)
+    capability = "list" if acl_path.endswith("/") else "read"
+    return capability not in req.permissions.capabilities(namespace + resolved.path, resolved.names)
 
 
-def _without(names: frozenset[str], value: Any) -> Any:
-    """A part of the answer to a list request without these names. Some answers contain them several times."""
+def _remove_keys(names: frozenset[str], value: Any) -> Any:
+    """Remove ``names`` from one field of a list response. Fields such as ``key_info`` repeat the listed keys."""
     if isinstance(value, Mapping):
-        return {name: each for name, each in value.items() if name not in names}
+        return {name: item for name, item in value.items() if name not in names}
     if isinstance(value, list | tuple):
-        return [each for each in value if not (isinstance(each, str) and each in names)]
+        return [item for item in value if not (isinstance(item, str) and item in names)]
     return value
 
 
 def _is_unlimited(limit: Any) -> bool:
-    """Whether a list request has no limit. Invalid values are left to the route."""
+    """Return whether a list request has no limit. Invalid values are left to the route."""
     try:
         return not INT.parse(limit or 0)
     except ValueError:

@@ -1,8 +1,9 @@
-"""A request on its way through the pipeline."""
+"""The state of a routed request, which the steps of the pipeline share."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import Enum, auto
 from typing import Final
 
 from ...framework import Lease, View
@@ -19,7 +20,13 @@ from ..tokens.tokens import TokenEntry
 from .passthrough import passthrough_headers
 
 WRITES: Final = frozenset({"create", "update", "patch"})
-_CHANGES: Final = WRITES | {"delete"}
+_MUTATING_OPS: Final = WRITES | {"delete"}
+
+
+class Restart(Enum):
+    """Returned instead of a response if the request has done nothing yet, and must run again after a preparation."""
+
+    COUNT_TOKEN_USE = auto()
 
 
 class _RoutedRequest(CoreRequest):
@@ -33,7 +40,7 @@ class _RoutedRequest(CoreRequest):
 
 @dataclass(slots=True)
 class Call:
-    """A request with its namespace and its route. ``path`` is the path below the mount."""
+    """A request with its namespace and its route. ``path`` is relative to the mount."""
 
     incoming: Incoming
     tenant: Tenant
@@ -43,32 +50,32 @@ class Call:
     captures: Mapping[str, str]
     needs_token: bool
     names: tuple[PathName, ...] = ()
-    token: TokenEntry | None = None  # if it has limited uses, after one was counted
-    # what its engine has created in another system; it is revoked if the request is not stored
-    made: Lease | None = None
-    intents: list[str] | None = None  # ids of intents, for handlers with external effects
+    token: TokenEntry | None = None  # a token with a use limit, once this use has been counted
+    # The lease for what the engine created in an external system. It is revoked if the commit fails.
+    external_lease: Lease | None = None
+    intents: list[str] | None = None  # IDs of intents, for handlers with external effects
 
     @property
     def has_external_effects(self) -> bool:
         """Whether the request may change something outside its transaction: another system or the running server."""
-        return self.route.external or (self.route.op in _CHANGES and self.mount.point == "sys/")
+        return self.route.external or (self.route.op in _MUTATING_OPS and self.mount.point == "sys/")
 
     @property
     def supports_wrapping(self) -> bool:
-        """Whether the response can be wrapped. A sealed server cannot wrap, so its public routes never do."""
+        """Whether the response can be wrapped. A sealed server cannot wrap, so its unauthenticated routes never do."""
         return self.needs_token or not self.route.sealed
 
-    def request(self, view: View, hooks: list[AfterCommit] | None = None) -> CoreRequest:
-        """The request as its engine sees it."""
+    def request(self, view: View, after_commit: list[AfterCommit] | None = None) -> CoreRequest:
+        """Build the request that the engine receives. ``view`` is the whole store, or the transaction."""
         incoming, mount = self.incoming, self.mount
         storage = PrefixView(view, mount.prefix)
         req = _RoutedRequest(incoming.op, self.path, storage, incoming.data, incoming.id, mount.point)
         req.incoming, req.tenant, req.mount, req.root = incoming, self.tenant, mount, view
         req.remote_address, req.peer_certificates = incoming.remote_address, incoming.peer_certificates
         req.body, req.large, req.path_names = incoming.body, incoming.large, self.names
-        if hooks is not None:
-            req.after_commit = hooks
+        if after_commit is not None:
+            req.after_commit = after_commit
             req.intents = self.intents
-        if passed := mount.entry.config.passthrough_request_headers:
-            req.headers = passthrough_headers(incoming, passed, needs_token=self.needs_token)
+        if header_names := mount.entry.config.passthrough_request_headers:
+            req.headers = passthrough_headers(incoming, header_names, needs_token=self.needs_token)
         return req

@@ -1,26 +1,56 @@
-"""The help for a path, which the operation ``help`` reads."""
+"""Serves the ``help`` operation (``caveau path-help`` and ``?help=1``)."""
 
 from __future__ import annotations
 
+import asyncio
+
 from ... import VAULT_VERSION
 from ...framework import Response, openapi
-from ...framework.errors import MultipleErrors, UnsupportedPath
+from ...framework.errors import MultipleErrors, PermissionDenied, UnsupportedPath
+from ...framework.hosted import HostedEngine
 from ...framework.pathhelp import mount_help, path_help
 from ..mounts.mounts import Mount
 from ..mounts.operation_names import operation_names
+from ..namespaces.tenant import Tenant
+from ..requests.request import Incoming
+from ..requests.wrapping import refusal
+from .authorization import DENIED
+from .token_uses import TokenUses
 
 
-def help_for(mount: Mount, path: str) -> Response:
-    """The help for a path of a mount, or for the mount itself. Raises UnsupportedPath."""
+async def serve_help(tenant: Tenant, incoming: Incoming, token_uses: TokenUses) -> Response:
+    """Return the help for the request's path. Unless the path is public, this needs a token whose policies grant
+    something on the mount."""
+    match = tenant.router.match(incoming.path)
+    if match is None or not is_public(*match):
+        token = await token_uses.authenticate_and_count(tenant, incoming)
+        if token is None:
+            raise refusal(incoming)
+        mount_point = match[0].point if match else incoming.path
+        if not (await tenant.acl(token)).grants_under(tenant.below(token, mount_point)):
+            raise PermissionDenied(DENIED)
+    if match is None:
+        raise UnsupportedPath(f'no handler for route "{incoming.path}". route entry not found.')
+    mount, path = match
+    if isinstance(mount.engine, HostedEngine):
+        return Response(data=await mount.engine.describe(path), bare=True)
+    return await asyncio.to_thread(_build_help, mount, path)  # the first call reads files
+
+
+def _build_help(mount: Mount, path: str) -> Response:
+    """Build the help text and OpenAPI document for a path, or for the whole mount if it is empty.
+
+    Raises UnsupportedPath.
+    """
     engine = type(mount.engine)
     text = mount_help(engine) if not path else path_help(engine, path)
     if text is None:
         raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
-    described = openapi.paths(engine, "", mount.entry.tag, path or None, operation_names(mount.entry))
-    document = openapi.document(described, VAULT_VERSION)
+    openapi_paths = openapi.paths(engine, "", mount.entry.tag, path or None, operation_names(mount.entry))
+    document = openapi.document(openapi_paths, VAULT_VERSION)
     return Response(data={"help": text, "see_also": None, "openapi": document}, bare=True)
 
 
 def is_public(mount: Mount, path: str) -> bool:
-    """Whether a path has an operation without authentication, so that its existence is public."""
+    """Return whether a path has an unauthenticated operation, so that its existence is public."""
     return any(not route.auth and route.regex.fullmatch(path) for route in mount.engine.routes)

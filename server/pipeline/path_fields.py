@@ -38,5 +38,5 @@ def complete_path(incoming: Incoming, resolved: ResolvedPath) -> Incoming:
         or "//" in value
     ):
         raise InvalidRequest(f"invalid {spec.key}: it must be valid as the end of the request path")
-    data = {key: each for key, each in incoming.data.items() if key != spec.key}
+    data = {key: item for key, item in incoming.data.items() if key != spec.key}
     return replace(incoming, path=f"{resolved.path}/{value}", data=data)

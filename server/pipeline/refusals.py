@@ -1,8 +1,8 @@
-"""What a refusal says about the missing rule.
+"""Builds the hints that accompany a "permission denied" error.
 
-Only callers who may read their own policies get to know it, and only what they could also ask there (see
-``sys/internal/ui/resultant-acl``). Nothing here depends on what exists, so that refusals are the same wherever there is
-a mount, and whatever its type.
+Only callers who may read their own ACL (``sys/internal/ui/resultant-acl``) are told which rule is missing, and they
+learn nothing that they could not read there. A hint never depends on what exists, so it does not reveal mounts or their
+types.
 """
 
 from __future__ import annotations
@@ -16,31 +16,35 @@ from ..namespaces.tenant import Tenant
 from ..policy import ACL, Decision
 from ..tokens.tokens import TokenEntry
 
-_OWN_RULES: Final = "sys/internal/ui/resultant-acl"
+_RESULTANT_ACL_PATH: Final = "sys/internal/ui/resultant-acl"
 _CAPABILITIES: Final = {"create": '"create", "update"', "update": '"create", "update"'}
-"""The existence of a secret decides which of the two a write needs, and a refusal must not reveal it."""
-_IN_KV_2: Final = re.compile(r"(?<=/)(?:meta)?data/")
-"""What the API paths of version 2 of ``kv`` have after the mount, and the names of secrets do not."""
+"""A write needs one of the two, depending on whether the secret exists. A denial must not reveal which."""
+_KV2_PATH_SEGMENT: Final = re.compile(r"(?<=/)(?:meta)?data/")
+"""Matches the segment that KV v2 API paths have between the mount and the name of the secret."""
 
 
-def explanation(tenant: Tenant, token: TokenEntry, acl: ACL, op: str, path: str, decision: Decision) -> str:
-    """Return which rule is missing; empty if the caller must not know. ``path`` is relative to the namespace of their
-    token."""
-    if not acl.always_allows("read", tenant.below(token, _OWN_RULES)):
+def denial_hint(tenant: Tenant, token: TokenEntry, acl: ACL, op: str, path: str, decision: Decision) -> str:
+    """Describe the policy rule that the caller lacks, or return an empty string if they may not read their own ACL.
+
+    ``path`` is relative to the token's namespace.
+    """
+    if not acl.always_allows("read", tenant.below(token, _RESULTANT_ACL_PATH)):
         return ""
-    needed = _CAPABILITIES.get(op, f'"{op}"')
+    capabilities = _CAPABILITIES.get(op, f'"{op}"')
     if decision.path:
         if decision.reason.startswith("the rule does not grant"):
-            return f'Your rule for "{decision.path}" does not grant {needed.replace(", ", " or ")}.'
+            return f'Your rule for "{decision.path}" does not grant {capabilities.replace(", ", " or ")}.'
         return f'Your rule for "{decision.path}" does not allow this: {decision.reason}.'
-    as_in_version_1 = acl.allow(op, _IN_KV_2.sub("", path, count=1)).path  # a frequent mistake
-    if as_in_version_1:
-        return f'Your rule for "{as_in_version_1}" does not apply, since the API path of the secret is "{path}".'
-    return f"Your policies have no rule for this, such as: path {json.dumps(path)} {{ capabilities = [{needed}] }}"
+    kv1_rule = acl.allow(op, _KV2_PATH_SEGMENT.sub("", path, count=1)).path  # a common mistake: a KV v1 rule
+    if kv1_rule:
+        return f'Your rule for "{kv1_rule}" does not apply, since the API path of the secret is "{path}".'
+    return (
+        f"Your policies have no rule for this, such as: path {json.dumps(path)} {{ capabilities = [{capabilities}] }}"
+    )
 
 
-def for_holders_of_shares(route: Route) -> str:
-    """What to do without a token, if the configuration requires one although key shares authorize ``route``."""
+def key_shares_hint(route: Route) -> str:
+    """Explain what to do if ``route`` is authorized by key shares, but the configuration also requires a token."""
     return (
         "This server requires a token for this, in addition to key shares. If nobody has one, let "
         f'enable_unauthenticated_access in its configuration contain "{route.by_shares}", and send it SIGHUP.'

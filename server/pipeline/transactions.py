@@ -1,4 +1,4 @@
-"""Requests that write: their changes are committed together, or not at all."""
+"""Runs a request that writes in a transaction, so that all of its changes are committed or none."""
 
 from __future__ import annotations
 
@@ -11,72 +11,80 @@ from ...framework.errors import Sealed, Unavailable
 from ...storage.store import Transaction
 from ..leases.lease import EXTERNAL_SECONDS, reason
 from ..requests.request import AfterCommit
-from .call import Call
+from .call import Call, Restart
 
-Execute: TypeAlias = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[Response]]
-"""Executes a request in a transaction. Functions that it adds to the list are called after the commit."""
+Execute: TypeAlias = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[Response | Restart]]
+"""Executes a request in a transaction. The hooks that it adds to the list are called after the commit."""
 
 
-async def commit(call: Call, execute: Execute) -> Response:
-    """Execute a request in a transaction, and commit it. If data that it has read was changed in the meantime, it is
-    executed again, unless it has external effects."""
-    tenant, mount, incoming = call.tenant, call.mount.entry.uuid, call.incoming
+async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart:
+    """Execute a request in a transaction, commit it, and call its after-commit hooks.
+
+    After a conflict the request is executed again, unless its route has effects in an external system. Nothing is
+    stored if ``execute`` raises an error or returns Restart.
+    """
+    tenant, mount_uuid, incoming = call.tenant, call.mount.entry.uuid, call.incoming
     hooks: list[AfterCommit] = []
 
-    def attempt(txn: Transaction) -> Awaitable[Response]:
+    async def attempt(txn: Transaction) -> Response | Restart:
         hooks.clear()
-        executed = execute(txn, call, hooks)
-        return executed if incoming.also_store is None else _also_store(incoming.also_store, txn, executed)
+        result = await execute(txn, call, hooks)
+        if result is Restart.COUNT_TOKEN_USE:
+            txn.rollback()
+        elif incoming.also_store is not None:
+            incoming.also_store(txn, result)
+        return result
 
     incoming.outcome.wrote = True
-    tenant.in_progress.begin(mount)
+    tenant.in_progress.begin(mount_uuid)
     try:
         try:
-            response = await (_once(call, attempt) if call.route.external else tenant.store.run(attempt))
+            result = await (_run_without_retry(call, attempt) if call.route.external else tenant.store.run(attempt))
         finally:
-            tenant.in_progress.end(mount)
+            tenant.in_progress.end(mount_uuid)
+        if result is Restart.COUNT_TOKEN_USE:
+            return result
         if incoming.outcome.span is not None:
             incoming.outcome.span.committed()
         for hook in hooks:
-            await _after_commit(hook)
-        return response
+            await _call_hook(hook)
+        return result
     finally:
-        hooks.clear()  # they refer to the request, which refers to them
+        hooks.clear()  # breaks the reference cycle between the hooks and the request
 
 
-async def _also_store(
-    store: Callable[[Transaction, Response], None], txn: Transaction, executed: Awaitable[Response]
-) -> Response:
-    response = await executed
-    store(txn, response)
-    return response
+async def _run_without_retry(
+    call: Call, attempt: Callable[[Transaction], Awaitable[Response | Restart]]
+) -> Response | Restart:
+    """Run a request with effects in an external system once, with a timeout. Undo the effects unless it commits.
 
-
-async def _once(call: Call, attempt: Callable[[Transaction], Awaitable[Response]]) -> Response:
-    """Run a handler with external effects once. If its result is not stored, these effects are undone."""
+    If the handler recorded intents, their recovery undoes the effects in the background. Otherwise the lease that it
+    returned is revoked here.
+    """
     tenant = call.tenant
     call.intents = []
     failed = True
     try:
-        async with asyncio.timeout(EXTERNAL_SECONDS) as limit:
-            response = await tenant.store.run(attempt, 1)
+        async with asyncio.timeout(EXTERNAL_SECONDS) as timeout:
+            result = await tenant.store.run(attempt, 1)
         failed = False
     except Exception as error:
-        if call.made is not None and not call.intents:
-            await tenant.leases.give_back(call.mount, call.made)
-        if limit.expired():
+        if call.external_lease is not None and not call.intents:
+            await tenant.leases.give_back(call.mount, call.external_lease)
+        if timeout.expired():
             raise Unavailable(reason(error)) from error
         raise
     finally:
         tenant.intents.release(call.mount, call.intents, failed=failed)
-    return response
+    return result
 
 
-async def _after_commit(hook: AfterCommit) -> None:
+async def _call_hook(hook: AfterCommit) -> None:
+    """Call an after-commit hook. Raises Sealed if what the hook waits for is cancelled while this request is not."""
     try:
         await hook()
     except asyncio.CancelledError:
         task = asyncio.current_task()
         if task is None or task.cancelling():
             raise
-        raise Sealed from None  # what the hook waited for was cancelled, not this request
+        raise Sealed from None

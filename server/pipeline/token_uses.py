@@ -1,0 +1,55 @@
+"""Counts the uses of tokens that have a use limit (``num_uses``)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from ...framework.errors import Unavailable
+from ..namespaces.tenant import Tenant
+from ..requests.request import Incoming
+from ..requests.wrapping import refusal
+from ..tokens.tokens import TokenEntry
+from .authorization import authenticate
+
+
+class TokenUses:
+    """Counts uses, and revokes a token after its last use, once no request in flight depends on it."""
+
+    def __init__(self) -> None:
+        self._in_flight = Counter[str]()  # number of requests, by the hash of their token
+
+    @asynccontextmanager
+    async def count(self, tenant: Tenant, incoming: Incoming) -> AsyncIterator[TokenEntry]:
+        """Commit one use of the request's token, and yield the token for the duration of the request.
+
+        The use stays counted if the request fails. Raises the error for an invalid token if no use is left.
+        """
+        key = tenant.tokens.hash(incoming.token)
+        self._in_flight[key] += 1
+        incoming.outcome.wrote = True
+        try:
+            token = await tenant.store.run(lambda txn: tenant.tokens.use(txn, key))
+            if token is None:
+                raise refusal(incoming)
+            yield token
+        finally:
+            self._in_flight[key] -= 1
+            if not self._in_flight[key]:
+                del self._in_flight[key]
+                with suppress(Unavailable):  # the uses are already committed, so the request need not fail
+                    await tenant.store.run(lambda txn: tenant.tokens.end_spent(txn, key))
+
+    async def authenticate_and_count(self, tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
+        """Look up the token of a request that will not reach an engine, and count one use if it has a use limit.
+
+        Adds the token to the audit record. Returns None if the request has no valid token.
+        """
+        token = await authenticate(tenant, tenant.store, incoming) if incoming.token else None
+        if incoming.outcome.audit is not None:
+            incoming.outcome.audit.token = token
+        if token is not None and token.num_uses:
+            async with self.count(tenant, incoming):
+                pass
+        return token
