@@ -57,8 +57,8 @@ class System(Protocol):
         """Generate a password with a password policy. Raises InvalidRequest if there is no such policy."""
 
     async def database_plugin(self, name: str, version: str, *, new: bool = False) -> Any:
-        """Return what starts the registered program ``name``, which manages databases: a ``Program``, the
-        ``Programs`` that run (see ``plugins/``), and the reason if this namespace may not use it. None if the server's
+        """Return what starts the registered program ``name``, which manages databases: a ``PluginSpec``, the
+        ``ProcessPool`` (see ``plugins/``), and the reason if this namespace may not use it. None if the server's
         own plugin is used. ``new``: whether a connection chooses its plugin now. It must then keep the version of the
         program. Raises InvalidRequest."""
 

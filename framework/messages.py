@@ -110,6 +110,11 @@ class Request:
         """Whether a redirect is safe. Vault's clients send their token again when they follow one."""
         return self.client is None
 
+    @property
+    def client_disconnected(self) -> bool:
+        """Whether the client has closed its connection, so that nobody is waiting for the response."""
+        return False
+
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
         """Announce what the handler of an ``external`` route is about to create or change outside the store.
 
@@ -161,6 +166,8 @@ class Lease:
     internal: Mapping[str, Any] = field(default_factory=dict)  # for them, in JSON. It is stored encrypted
     id: str = ""
     issue_time: float = 0.0  # seconds since the epoch; 0: not issued yet
+    # set by a ``@renew`` method: the client receives its data and warnings. It is not stored
+    renewal_response: Response | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,140 +1,178 @@
-"""Protocol buffers without their schema, as far as the storage of Vault and OpenBao and their plugins use them."""
+"""Protocol Buffers messages, declared as typed classes. The ``protobuf`` library parses and serializes them.
+
+    class StorageEntry(Message):
+        key: str = field(1)
+        value: bytes = field(2)
+
+    StorageEntry.decode(StorageEntry(key="a", value=b"1").encode()).key
+
+The annotation gives the type of a field:
+
+- ``int`` is ``int64``, whose encoding also covers ``int32``, ``uint32``, enums, and ``uint64`` below 2**63.
+- ``float`` is ``double``. ``bool``, ``bytes`` and message classes are themselves.
+- ``str`` is declared to the library as ``bytes``, because it rejects strings that are not UTF-8, and Vault's storage
+  can contain them. Invalid bytes are preserved as surrogate escapes.
+- ``Sequence[T]`` is a repeated field, and ``Mapping[K, V]`` a map.
+- An absent field reads as the zero value of its type, or as None if it is declared as ``T | None``.
+
+Undeclared fields are skipped, so a class lists only the fields that Caveau uses. A message cannot contain itself, which
+keeps the nesting within the library's depth limit: declare such a field as ``bytes``, and decode it separately.
+
+The library is imported when the first message is encoded or decoded. No generated code is involved.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from typing import Any, TypeAlias, get_type_hints
+from types import UnionType
+from typing import Any, NamedTuple, Self, dataclass_transform, get_args, get_origin, get_type_hints
 
-Field: TypeAlias = "int | bytes"
-Value: TypeAlias = "int | str | bytes | Mapping[str, str] | Sequence[str] | Sequence[bytes] | None"
-"""What ``written`` takes for a field. A mapping is a map of texts, and bytes can be a whole message."""
-
-
-def varint(raw: bytes, at: int) -> tuple[int, int]:
-    """The number at a position, and the position after it. Raises ValueError."""
-    number = shift = 0
-    while True:
-        if at >= len(raw) or shift > 63:
-            raise ValueError("a number is not complete")
-        byte = raw[at]
-        at += 1
-        number |= (byte & 127) << shift
-        shift += 7
-        if byte < 128:
-            return number, at
+_NANOSECONDS_PER_SECOND = 10**9
+_SCALAR_TYPES = {int: "TYPE_INT64", float: "TYPE_DOUBLE", bool: "TYPE_BOOL", bytes: "TYPE_BYTES", str: "TYPE_BYTES"}
 
 
-def length(number: int) -> bytes:
-    """A length as it is written before a text."""
-    written = bytearray()
-    while number > 127:
-        written.append(number & 127 | 128)
-        number >>= 7
-    written.append(number)
-    return bytes(written)
+class _Field:
+    """Holds the number of a field, and supplies its default value to messages in which it is not set."""
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, message: Message | None, owner: type) -> Any:
+        return self if message is None else _converters(owner)[self._name].default()
 
 
-def written(fields: Mapping[int, Value]) -> bytes:
-    """A message with these fields, by number. Those that are None, 0, or an empty text or list are left out."""
-    parts: list[bytes] = []
-    for number, value in fields.items():
-        if not value and not isinstance(value, bytes):
-            continue
-        if isinstance(value, int):
-            parts += length(number << 3), length(value % (1 << 64))
-        elif isinstance(value, str | bytes):
-            raw = value.encode(errors="surrogateescape") if isinstance(value, str) else value
-            parts += length(number << 3 | 2), length(len(raw)), raw
-        elif isinstance(value, Mapping):
-            parts += [written({number: written({1: name, 2: each})}) for name, each in value.items()]
-        else:
-            parts += [written({number: each or b""}) for each in value or ()]
-    return b"".join(parts)
+def field(number: int) -> Any:
+    """Declare a field of a ``Message`` with its field number."""
+    return _Field(number)
 
 
-def repeated(raw: bytes) -> dict[int, list[Field]]:
-    """All values of each field of a message, by the field's number. Raises ValueError."""
-    found: dict[int, list[Field]] = {}
-    at = 0
-    while at < len(raw):
-        tag, at = varint(raw, at)
-        kind = tag & 7
-        if kind == 0:
-            value: Field
-            value, at = varint(raw, at)
-        else:
-            if kind == 2:
-                size, at = varint(raw, at)
-            elif kind in (1, 5):
-                size = 8 if kind == 1 else 4
-            else:
-                raise ValueError("not a protocol buffer")
-            value = raw[at : at + size]
-            at += size
-            if at > len(raw):
-                raise ValueError("a field is not complete")
-        if not tag >> 3:
-            raise ValueError("not a protocol buffer")
-        found.setdefault(tag >> 3, []).append(value)
-    return found
-
-
+@dataclass_transform(kw_only_default=True)
 class Message:
-    """A message with typed access to its fields. Fields that are missing have their zero value."""
+    """Base class of message definitions. Fields are given by keyword; those that are omitted or None are not sent."""
 
-    def __init__(self, raw: bytes) -> None:
-        """Raises ValueError."""
-        self._fields = repeated(raw)
+    def __init__(self, **values: Any) -> None:
+        self.__dict__ = {name: value for name, value in values.items() if value is not None}
 
-    def raw(self, number: int) -> bytes:
-        value = self._fields.get(number, [b""])[-1]
-        return value if isinstance(value, bytes) else b""
+    @classmethod
+    def decode(cls, data: bytes) -> Self:
+        """Parse a serialized message. Raises ValueError if it is malformed."""
+        library_class, decode_error = _library_class(cls)
+        try:
+            return cls._from_library(library_class.FromString(data))
+        except decode_error:
+            raise ValueError("not a protocol buffer") from None
 
-    def text(self, number: int) -> str:
-        return self.raw(number).decode(errors="surrogateescape")
+    def encode(self) -> bytes:
+        """Serialize the message. Raises ValueError if a number does not fit into 64 bits."""
+        library_class, _ = _library_class(type(self))
+        serialized: bytes = library_class(**self._to_library()).SerializeToString()
+        return serialized
 
-    def number(self, number: int) -> int:
-        """A signed number: negative ones are written in two's complement."""
-        value = self._fields.get(number, [0])[-1]
-        if isinstance(value, bytes):
-            value = int.from_bytes(value, "little")
-        return value - (1 << 64) if value >> 63 else value
+    @classmethod
+    def _from_library(cls, parsed: Any) -> Self:
+        converters = _converters(cls)
+        message = cls.__new__(cls)
+        message.__dict__ = {
+            descriptor.name: converters[descriptor.name].from_library(value)
+            for descriptor, value in parsed.ListFields()
+        }
+        return message
 
-    def flag(self, number: int) -> bool:
-        return bool(self.number(number))
-
-    def message(self, number: int) -> Message:
-        return Message(self.raw(number))
-
-    def messages(self, number: int) -> list[Message]:
-        return [Message(each) for each in self._fields.get(number, ()) if isinstance(each, bytes)]
-
-    def texts(self, number: int) -> list[str]:
-        return [
-            each.decode(errors="surrogateescape") for each in self._fields.get(number, ()) if isinstance(each, bytes)
-        ]
-
-    def has(self, number: int) -> bool:
-        return number in self._fields
-
-    def pairs(self, number: int) -> dict[str, str]:
-        """A map of texts."""
-        return {each.text(1): each.text(2) for each in self.messages(number)}
-
-    def values(self, record: type, **numbers: int) -> dict[str, Any]:
-        """Fields for a ``record``, by their numbers here. Their types say how they are read."""
-        types = _types(record)
-        return {name: _READERS[types[name]](self, number) for name, number in numbers.items()}
-
-    def seconds(self, number: int) -> float:
-        """A time or a duration, in seconds; 0.0 if there is none."""
-        found = self.message(number)
-        return found.number(1) + found.number(2) / 1e9
+    def _to_library(self) -> dict[str, Any]:
+        converters = _converters(type(self))
+        return {name: converters[name].to_library(value) for name, value in vars(self).items() if value is not None}
 
 
-_types = cache(get_type_hints)
-_READERS: dict[Any, Callable[[Message, int], Any]] = {
-    str: Message.text, int: Message.number, bool: Message.flag, float: Message.seconds,
-    Mapping[str, str]: Message.pairs, tuple[str, ...]: lambda message, number: tuple(message.texts(number)),
-}  # fmt: skip
+class Timestamp(Message):
+    """``google.protobuf.Timestamp``, and ``google.protobuf.Duration``, which has the same fields."""
+
+    seconds: int = field(1)
+    nanos: int = field(2)
+
+    @classmethod
+    def from_seconds(cls, seconds: float) -> Self:
+        return cls(seconds=int(seconds), nanos=int((seconds - int(seconds)) * _NANOSECONDS_PER_SECOND))
+
+    def to_seconds(self) -> float:
+        return self.seconds + self.nanos / 1e9
+
+
+class Empty(Message):
+    """A message without fields."""
+
+
+class _Converter(NamedTuple):
+    """Describes a field to the library, and converts its values. ``element`` is a scalar type or a message class."""
+
+    element: Any
+    repeated: bool
+    default: Callable[[], Any]
+    from_library: Callable[[Any], Any]
+    to_library: Callable[[Any], Any]
+
+
+@cache
+def _converters(message_class: type) -> dict[str, _Converter]:
+    return {name: _converter(annotation) for name, annotation in get_type_hints(message_class).items()}
+
+
+def _converter(annotation: Any) -> _Converter:
+    """Return the converter for a field with this type annotation."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is UnionType:
+        return _converter(arguments[0])._replace(default=lambda: None)
+    if origin is Sequence:
+        item = _converter(arguments[0])
+        return _Converter(
+            item.element, True, tuple,
+            lambda values: tuple(map(item.from_library, values)), lambda values: list(map(item.to_library, values)),
+        )  # fmt: skip
+    if origin is Mapping:
+        # On the wire, a map is a repeated key-value message. The library's own maps cannot have ``bytes`` keys.
+        annotations = {"key": arguments[0], "value": arguments[1]}
+        entry: Any = type("MapEntry", (Message,), {"__annotations__": annotations, "key": field(1), "value": field(2)})
+        return _Converter(
+            entry, True, dict,
+            lambda entries: {pair.key: pair.value for pair in map(entry._from_library, entries)},
+            lambda mapping: [entry(key=key, value=value)._to_library() for key, value in mapping.items()],
+        )  # fmt: skip
+    if annotation is str:
+        return _Converter(
+            str, False, str,
+            lambda data: data.decode(errors="surrogateescape"), lambda text: text.encode(errors="surrogateescape"),
+        )  # fmt: skip
+    if annotation in _SCALAR_TYPES:
+        return _Converter(annotation, False, annotation, annotation, annotation)
+    return _Converter(annotation, False, annotation, annotation._from_library, annotation._to_library)
+
+
+@cache
+def _library_class(message_class: type) -> tuple[Any, type[Exception]]:
+    """Build the library's class for a message definition. Return it with the exception that its parser raises."""
+    from google.protobuf import descriptor_pb2, descriptor_pool, message, message_factory
+
+    field_types = descriptor_pb2.FieldDescriptorProto
+    schema = descriptor_pb2.FileDescriptorProto(name="message.proto", syntax="proto2")
+
+    def declare(definition: type) -> str:
+        """Add a message and those that it contains to the schema, and return its name there."""
+        declaration = schema.message_type.add(name=f"{definition.__name__}{len(schema.message_type)}")
+        for name, converter in _converters(definition).items():
+            is_scalar = converter.element in _SCALAR_TYPES
+            declaration.field.add(
+                name=name,
+                number=getattr(definition, name).number,
+                label=field_types.LABEL_REPEATED if converter.repeated else field_types.LABEL_OPTIONAL,
+                type=getattr(field_types, _SCALAR_TYPES.get(converter.element, "TYPE_MESSAGE")),
+                type_name=None if is_scalar else f".{declare(converter.element)}",
+            )
+        return str(declaration.name)
+
+    root_name = declare(message_class)
+    pool = descriptor_pool.DescriptorPool()  # a private pool, so that names cannot collide and threads share nothing
+    pool.AddSerializedFile(schema.SerializeToString())
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(root_name)), message.DecodeError

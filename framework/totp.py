@@ -8,11 +8,12 @@ import hmac
 import io
 import re
 import secrets
+from collections.abc import Sequence
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from .errors import InvalidRequest
 from .messages import Response
-from .protobuf import repeated
+from .protobuf import Message, field
 from .records import dataclass
 
 ALGORITHMS = ("SHA1", "SHA256", "SHA512")
@@ -22,9 +23,8 @@ _BETWEEN = re.compile(r"[\s=\u200b\u2010-\u2015-]")
 """What services put between groups of letters, and the padding, which apps do not need."""
 _KEY = re.compile(r"[A-Z2-7]+")
 _ALGORITHM = re.compile(r"(?:HMAC)?-?SHA-?(1|256|512)")
-_EXPORTED = {1: "secret", 2: "account_name", 3: "issuer", 4: "algorithm", 5: "digits", 6: "type"}
-"""The fields of an account in an export, by number. Those with a fixed set of values have a number as value."""
-_EXPORTED_VALUES = {"algorithm": {1: "SHA1", 2: "SHA256", 3: "SHA512", 4: "MD5"}, "digits": {1: "6", 2: "8"}}
+_EXPORTED_ALGORITHMS = {1: "SHA1", 2: "SHA256", 3: "SHA512", 4: "MD5"}
+_EXPORTED_DIGITS = {1: "6", 2: "8"}
 _TIME_BASED = (0, 2)
 
 
@@ -136,26 +136,38 @@ def parse_url(url: str) -> dict[str, str]:
     return names | parameters
 
 
+class _OtpParameters(Message):
+    """An account in an export of Google Authenticator. The last three fields are enums."""
+
+    secret: bytes = field(1)
+    name: bytes = field(2)
+    issuer: bytes = field(3)
+    algorithm: int = field(4)
+    digits: int = field(5)
+    type: int = field(6)
+
+
+class _MigrationPayload(Message):
+    otp_parameters: Sequence[_OtpParameters] = field(1)
+
+
 def _only_account(data: str) -> dict[str, str]:
     """Return the values of the only account in an export. Raises ValueError."""
-    accounts = _fields(base64.b64decode(data.replace(" ", "+"))).get(1, [])
-    if len(accounts) != 1 or not isinstance(accounts[0], bytes):
-        raise ValueError(f"it has {len(accounts)} accounts: export a single one")
-    found = {_EXPORTED[number]: values[-1] for number, values in _fields(accounts[0]).items() if number in _EXPORTED}
-    if found.pop("type", 0) not in _TIME_BASED:
-        raise ValueError("its codes depend on a counter, not on the time")
-    return {name: text for name, value in found.items() if (text := _exported_text(name, value))}
-
-
-def _exported_text(name: str, value: int | bytes) -> str:
-    if isinstance(value, int):
-        return _EXPORTED_VALUES.get(name, {}).get(value, "")
-    return base64.b32encode(value).decode() if name == "secret" else value.decode()
-
-
-def _fields(message: bytes) -> dict[int, list[int | bytes]]:
-    """The values of each field of a message, by number. Raises ValueError."""
+    payload = base64.b64decode(data.replace(" ", "+"))
     try:
-        return repeated(message)
+        accounts = _MigrationPayload.decode(payload).otp_parameters
     except ValueError:
         raise ValueError("the export is damaged") from None
+    if len(accounts) != 1:
+        raise ValueError(f"it has {len(accounts)} accounts: export a single one")
+    account = accounts[0]
+    if account.type not in _TIME_BASED:
+        raise ValueError("its codes depend on a counter, not on the time")
+    values = {
+        "secret": base64.b32encode(account.secret).decode(),
+        "account_name": account.name.decode(),
+        "issuer": account.issuer.decode(),
+        "algorithm": _EXPORTED_ALGORITHMS.get(account.algorithm),
+        "digits": _EXPORTED_DIGITS.get(account.digits),
+    }
+    return {name: value for name, value in values.items() if value}

@@ -1,9 +1,15 @@
-"""Programs made for Vault: secrets engines, auth methods and databases that run as processes of their own.
+"""The host for external plugins: secrets engines, auth methods and databases built with Vault's SDK.
 
-``Program`` says what to start, and ``Programs`` holds those that run. ``engine`` (in ``engine.py``) makes a mount of
-one, and ``Guest`` (in ``guest.py``) is what other kinds of plugins are built on.
+From the bottom up:
+
+- ``http2``, ``rpc`` and ``proto``: gRPC, and the messages of the plugin protocol.
+- ``executable``, ``handshake`` and ``process``: verify a plugin's binary, start it and connect to it.
+- ``instance``: the part of a process that serves one mount or one database connection.
+- ``engine``: the engine of a mount. ``storage`` and ``system_view`` handle the plugin's calls back to the server.
+
+Importing this package loads none of these modules.
 """
 
-from .program import Kind, Program
+from .spec import Kind, PluginSpec
 
-__all__ = ["Kind", "Program"]
+__all__ = ["Kind", "PluginSpec"]

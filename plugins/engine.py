@@ -1,10 +1,10 @@
-"""The engine of a mount whose requests a plugin answers."""
+"""The engine of a mount that an external plugin serves."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Annotated, Any, cast
@@ -15,38 +15,35 @@ from ..framework.hosted import HostedEngine
 from ..framework.leases import renew, revoke
 from ..framework.messages import Auth, Lease, Request, Response
 from ..framework.params import Field, Params
-from ..framework.protobuf import Message, Value, written
+from ..framework.protobuf import Empty
 from ..framework.routes import Route, delete, head, list_, patch, read, update
 from ..framework.storage import View
 from ..framework.tasks import Group, end, wait_at_most
-from . import messages
-from .guest import Guest, Programs, Unimplemented
-from .handshake import NotStarted
-from .messages import SECRET
-from .program import Program
-from .reported import kind_of
-from .services import services
+from .cancellation import DisconnectPolicy
+from .errors import MethodNotImplemented, PluginNotStarted
+from .instance import PluginInstance
+from .probe import backend_kind
+from .process import ProcessPool
+from .proto import backend
+from .response_headers import HeaderPolicy
+from .spec import PluginSpec
 from .special_paths import SpecialPaths
 from .storage import PluginStorage
+from .system_view import SystemView
+from .translation import LEASE_KIND, RequestEncoder, decode_error, decode_reply, encode_auth, encode_lease
 
-TIDY_SECONDS = 60.0
-_PATIENCE = 2.0  # seconds that an unseal waits for a program
-_PAUSE = 1.0  # seconds between two attempts to start it
-_CLEANUP_SECONDS = 5.0
-_ANYTHING = "{path:path}"
-_HANDLE = "/pb.Backend/HandleRequest"
-_START = "start a plugin after the unseal"
-_NO_STORAGE = cast(View, None)  # the plugin has its own connection for it
-_CSP = "Content-Security-Policy"
-_SANDBOX = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"
-"""Gives a plugin's HTML pages an origin of their own, so that their scripts cannot read the token of the web UI."""
+ROLLBACK_INTERVAL_SECONDS = 60.0
+_UNSEAL_WAIT_SECONDS = 2.0
+_RESTART_DELAY_SECONDS = 1.0
+_CLEANUP_TIMEOUT_SECONDS = 5.0
+_ANY_PATH = "{path:path}"
+_NO_STORAGE = cast(View, None)  # for requests of the server itself; the plugin reaches storage through PluginStorage
 _log = logging.getLogger(__name__)
-Ask = Callable[[str, bytes], Awaitable[Message]]
 
 
-def engine(program: Program, programs: Programs) -> Callable[[Context], Engine]:
-    """The factory for mounts of a plugin."""
-    return lambda context: PluginEngine(context, program, programs)
+def engine_factory(spec: PluginSpec, pool: ProcessPool) -> Callable[[Context], Engine]:
+    """Return the factory for mounts of a plugin."""
+    return lambda context: PluginEngine(context, spec, pool)
 
 
 def _plugin_path(op: str, path: str) -> str:
@@ -64,229 +61,250 @@ _NO_PARAMETERS = AnyPath.load({}, {})[0]
 
 
 class PluginEngine(HostedEngine):
-    """A plugin answers all requests."""
+    """Forwards all requests to a plugin."""
 
-    def __init__(self, context: Context, program: Program, programs: Programs) -> None:
+    def __init__(self, context: Context, spec: PluginSpec, pool: ProcessPool) -> None:
         super().__init__(context)
-        self._guest = Guest(program, programs, self._prepare)
-        self._paths: SpecialPaths | None = None  # not known before the program has started
-        self._problem = ""  # why it has not
-        self._tried = asyncio.Event()  # whether a start after the unseal has ended
+        self._instance = PluginInstance(spec, pool, self._set_up_backend)
         self._storage = PluginStorage(self.system)
-        self._started = False  # whether it has ever run here
-        self._service = 0  # the number of what the plugin may ask of the server
+        self._encoder = RequestEncoder(context.mount_point, spec.name, context.accessor)
+        self._disconnect_policy = DisconnectPolicy()
+        self._special_paths: SpecialPaths | None = None  # unknown until the plugin has started
         self._tasks = Group()
-        self._mount = messages.encoded_mount(context.mount_point, program.name, context.accessor)
+        self._background_start: asyncio.Task[None] | None = None
+        self._start_attempted = asyncio.Event()
+        self._start_error = ""
+        self._has_run = False
+        self._initialized = False
 
     async def setup(self, storage: View) -> None:
         if self.context.active:
             try:
-                await self._guest.start()
-            except NotStarted as error:
-                raise InvalidRequest(str(error)) from None  # clients would repeat the request
-            self._tasks.begin(self._tidy())
+                await self._instance.start()
+            except PluginNotStarted as error:
+                raise InvalidRequest(str(error)) from None  # clients would retry a 503
+            self._tasks.begin(self._run_periodic_tasks())
 
     async def resume(self, storage: View) -> None:
-        if self.context.active:  # the other mounts do not wait long for a program that does not start
-            self._start_soon()
-            await wait_at_most(_PATIENCE, self._tried)
-            self._tasks.begin(self._tidy())
+        if self.context.active:  # a plugin that does not start must not hold up the other mounts for long
+            self._start_in_background()
+            await wait_at_most(_UNSEAL_WAIT_SECONDS, self._start_attempted)
+            self._tasks.begin(self._run_periodic_tasks())
 
     def reload(self) -> None:
-        self._guest.renew()
+        self._instance.stop_sharing_process()
 
     async def retire(self) -> None:
-        await self._roll_back(self._guest.call, immediate=True)
+        await self._roll_back(immediate=True)
 
     async def cleanup(self) -> None:
         await end(*self._tasks)
-        await self._leave()
-
-    async def _leave(self) -> None:
-        await self._guest.finish(_CLEANUP_SECONDS)  # another engine may already have taken its place
-        process = self._guest.process
-        if process is not None and process.alive:
-            with suppress(CaveauError):
-                await self._guest.ask("/pb.Backend/Cleanup", b"", _CLEANUP_SECONDS)
-            process.withdraw(self._service)
-        await self._guest.stop()
+        await self._stop_instance()
 
     async def describe(self, path: str) -> Mapping[str, Any]:
         if not self.context.active:
             raise NeedsLeader
-        response = await self._handle(Request("help", path, _NO_STORAGE), "help", {})
+        response = await self._handle(Request("help", path, _NO_STORAGE), "help")
         return (response and response.data) or {}
 
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         route, captures = super().match(op, path)
-        if self._paths is not None:
-            return self._paths.apply(route, _plugin_path(op, path)), captures
-        if self.context.active:  # which paths need a token is not known yet
-            self._start_soon()
-            raise Unavailable(self._problem or f"the plugin {self._guest.program.name} is starting; try again")
+        if self._special_paths is not None:
+            return self._special_paths.apply(route, _plugin_path(op, path)), captures
+        if self.context.active:  # it is not known yet which paths need a token
+            self._start_in_background()
+            raise Unavailable(self._start_error or f"the plugin {self._instance.spec.name} is starting; try again")
         return route, captures
 
     def load(self, route: Route, captures: Mapping[str, str], data: Mapping[str, Any]) -> tuple[Params, list[str]]:
         return _NO_PARAMETERS, []
 
-    @read(_ANYTHING, writes=True, external=True)
+    @read(_ANY_PATH, writes=True, external=True)
     async def read(self, req: Request, p: AnyPath) -> Response | None:
         """Read a path."""
         return await self._forward(req)
 
-    @head(_ANYTHING, writes=True, external=True)
+    @head(_ANY_PATH, writes=True, external=True)
     async def head(self, req: Request, p: AnyPath) -> Response | None:
         """Read the headers of a path."""
         return await self._forward(req)
 
-    @list_(_ANYTHING, writes=True, external=True)
+    @list_(_ANY_PATH, writes=True, external=True)
     async def list(self, req: Request, p: AnyPath) -> Response | None:
         """List a folder."""
         return await self._forward(req)
 
-    @update(_ANYTHING, external=True, exists="exists")
+    @update(_ANY_PATH, external=True, exists="exists")
     async def write(self, req: Request, p: AnyPath) -> Response | None:
         """Write to a path."""
         return await self._forward(req)
 
-    @patch(_ANYTHING, external=True)
+    @patch(_ANY_PATH, external=True)
     async def patch(self, req: Request, p: AnyPath) -> Response | None:
         """Change parts of what is at a path."""
         return await self._forward(req)
 
-    @delete(_ANYTHING, external=True)
+    @delete(_ANY_PATH, external=True)
     async def delete(self, req: Request, p: AnyPath) -> Response | None:
         """Delete a path."""
         return await self._forward(req)
 
     async def exists(self, req: Request, p: AnyPath) -> bool:
-        request = await messages.encoded_request(req, "create", req.path, self._mount, {})
-        reply = await self._guest.call("/pb.Backend/HandleExistenceCheck", written({2: request}))
-        if reply.has(3):
-            raise messages.decoded_error(reply.message(3))
-        return reply.flag(2) or not reply.flag(1)
+        """Run the plugin's existence check. On a path without one, every write is an update."""
+        request = await self._encoder.encode(req, "create", req.path)
+        reply = await self._instance.call(backend.HANDLE_EXISTENCE_CHECK, request)
+        if reply.err is not None:
+            raise decode_error(reply.err)
+        return reply.exists or not reply.check_found
 
-    @renew(SECRET, external=True)
+    @renew(LEASE_KIND, external=True)
     async def renew_secret(self, req: Request, lease: Lease, increment: int) -> Lease:
-        response = await self._handle(req, "renew", {6: messages.encoded_lease(lease, increment)}, lease)
-        renewed = response.lease if response else None
-        if renewed is None:
+        response = await self._handle(_with_lease_data(req, lease), "renew", lease=encode_lease(lease, increment))
+        if response is None or response.lease is None:
             return lease
-        return replace(renewed, id=lease.id, issue_time=lease.issue_time)
+        return replace(response.lease, id=lease.id, issue_time=lease.issue_time, renewal_response=response)
 
-    @revoke(SECRET, external=True)
+    @revoke(LEASE_KIND, external=True)
     async def revoke_secret(self, req: Request, lease: Lease) -> None:
-        await self._handle(req, "revoke", {6: messages.encoded_lease(lease)}, lease)
+        await self._handle(_with_lease_data(req, lease), "revoke", lease=encode_lease(lease))
 
     async def login_role(self, req: Request, p: Any) -> str:
         try:
-            response = await self._handle(req, "resolve-role", {})
-        except CaveauError:  # most have no roles; the login itself says what is wrong
+            response = await self._handle(req, "resolve-role")
+        except CaveauError:  # most plugins have no roles, and the login itself reports any real problem
             return ""
         return str(((response and response.data) or {}).get("role", ""))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        response = await self._handle(req, "renew", {7: messages.encoded_auth(auth)})
+        response = await self._handle(req, "renew", auth=encode_auth(auth))
         return response.auth if response and response.auth else auth
 
     async def _forward(self, req: Request) -> Response | None:
-        try:
-            async with self._storage.request(req.storage) as number:
-                response = await self._handle(req, req.op, {}, number=number)
-        except CaveauError as error:
-            self._restrict_headers(req, error.response)
-            raise
-        self._restrict_headers(req, response)
+        """Let the plugin handle a client's request."""
+        is_login = self._instance.spec.kind == "auth" and self._is_unauthenticated(req.path)
+        async with (
+            self._storage.track_call(req.storage) as call,
+            self._disconnect_policy.cancel_on_disconnect(req, call, is_login=is_login),
+        ):
+            response = await self._handle(req, req.op, call_id=call.id)
+        if response is not None and response.lease is not None:
+            self._disconnect_policy.record_lease(req.path)
         if response is not None and response.auth is not None:
             response.auth.internal = {**response.auth.internal, "issue_time": self.clock.time()}
         return response
 
-    def _restrict_headers(self, req: Request, response: Response | None) -> None:
-        """Keep only the headers that the mount allows, and none with which the plugin could obtain a token."""
-        if response is None or (not response.headers and response.body is None):
-            return
-        allowed = {name.lower() for name in self.system.allowed_headers()}
-        if 300 <= response.status < 400 and (response.wrap_ttl or not req.may_redirect):
-            allowed.discard("location")
-        headers = {name: text for name, text in response.headers.items() if name.lower() in allowed}
-        if response.body is not None or "content-type" in map(str.lower, headers):
-            own = [headers.pop(name) for name in [*headers] if name.lower() == _CSP.lower()]
-            headers[_CSP] = ", ".join([*own, _SANDBOX])  # browsers enforce every policy in the list
-        response.headers = headers
-
     async def _handle(
-        self, req: Request, op: str, more: Mapping[int, Value], lease: Lease | None = None, number: str = ""
+        self,
+        req: Request,
+        op: str,
+        *,
+        lease: backend.Secret | None = None,
+        auth: backend.Auth | None = None,
+        call_id: str = "",
     ) -> Response | None:
+        """Send the operation ``op`` to the plugin, and return its response or raise its error."""
         path = _plugin_path(op, req.path)
-        if lease is not None:
-            req = replace(req, data=lease.internal.get("data") or {})
-        request = await messages.encoded_request(req, op, path, self._mount, more)
-        reply = await self._guest.call(_HANDLE, written({2: request}), number=number)
-        public = self._paths is not None and self._paths.opens(path)
-        return await messages.decoded_reply(reply, op, public=public)
+        request = await self._encoder.encode(req, op, path, lease=lease, auth=auth)
+        reply = await self._instance.call(backend.HANDLE_REQUEST, request, call_id=call_id)
+        allowed_headers = self.system.allowed_headers() if reply.response and reply.response.headers else ()
+        header_policy = HeaderPolicy(allowed_headers, may_redirect=req.may_redirect)
+        return await decode_reply(reply, op, header_policy, unauthenticated=self._is_unauthenticated(path))
 
-    def _start_soon(self) -> None:
-        """Start the program in the background, for the first time since the unseal."""
-        if not any(task.get_name() == _START for task in self._tasks):
-            self._tasks.begin(self._try_to_start(), _START)
+    def _is_unauthenticated(self, path: str) -> bool:
+        return self._special_paths is not None and self._special_paths.is_unauthenticated(path)
+
+    def _start_in_background(self) -> None:
+        """Try to start the plugin for the first time since the unseal, unless an attempt is in progress."""
+        if self._background_start is None or self._background_start.done():
+            self._background_start = self._tasks.begin(self._try_to_start(), "start a plugin after the unseal")
 
     async def _try_to_start(self) -> None:
         try:
-            await self._guest.start()
+            await self._instance.start()
         except CaveauError as error:
-            if str(error) != self._problem:
+            if str(error) != self._start_error:
                 _log.error("the mount %s does not work: %s", self.context.mount_point, error)
-            self._problem = str(error)
-            self._tried.set()
-            await asyncio.sleep(_PAUSE)
-        self._tried.set()
+            self._start_error = str(error)
+            self._start_attempted.set()
+            await asyncio.sleep(_RESTART_DELAY_SECONDS)  # no other attempt starts while this task runs
+        self._start_attempted.set()
 
-    async def _tidy(self) -> None:
-        """Let the plugin undo what it has not finished, and do its own regular work, as Vault does every minute."""
-        while True:
-            await asyncio.sleep(TIDY_SECONDS)
-            if not self.system.uses(self):  # the request that was to create the mount was not stored
-                return await self._leave()
-            await self._roll_back(self._guest.call)
+    async def _set_up_backend(self, instance: PluginInstance) -> None:
+        """Create and initialize the plugin's backend for this mount, each time its process has started."""
+        spec = instance.spec
+        broker_id = await instance.serve({**self._storage.handlers, **SystemView(self.system).handlers})
+        setup = backend.SetupArgs(broker_id=broker_id, config=self.context.options, backend_uuid=self.context.uuid)
+        if error := (await instance.call_running(backend.SETUP, setup)).err:
+            raise Unavailable(f"the plugin {spec.name} cannot be set up: {error}")
+        if (kind := await backend_kind(instance)) not in (spec.kind, None):
+            raise InvalidRequest(f"the plugin {spec.name} is of the type {kind}, not {spec.kind}")
+        self._special_paths = SpecialPaths((await instance.call_running(backend.SPECIAL_PATHS, Empty())).paths)
+        await self._initialize()
+        if self._has_run:  # the previous process has exited, so every WAL entry belongs to an interrupted request
+            await self._roll_back(immediate=True, during_setup=True)
+        self._has_run = True
 
-    async def _roll_back(self, ask: Ask, **data: Any) -> None:
-        """Let the plugin undo what it has noted and not finished. It waits until its notes are old, unless they are
-        certainly those of requests that have ended: with ``immediate``."""
-        request = Request("rollback", "", _NO_STORAGE, data)
+    async def _initialize(self) -> None:
+        """Call the plugin's ``Initialize``. A failure is only logged, unless the plugin has exited.
+
+        The cause is often the mount's own configuration, such as the address of a server that no longer exists. The
+        mount has to keep serving requests so that an operator can correct it. ``_run_periodic_tasks`` tries again.
+        """
+        failure = None
         try:
-            encoded = await messages.encoded_request(request, "rollback", "", self._mount, {})
-            reply = await ask(_HANDLE, written({2: encoded}))
-            await messages.decoded_reply(reply, "rollback")
-        except UnsupportedOperation:  # it has nothing to do
+            reply = await self._instance.call_running(backend.INITIALIZE, Empty())
+            failure = reply.err and reply.err.err_msg
+        except MethodNotImplemented:
+            pass
+        except CaveauError as error:
+            if not self._instance.running:
+                raise
+            failure = str(error)
+        self._initialized = failure is None
+        if failure is not None:
+            _log.error("the plugin at %s failed to initialize; will retry: %s", self.context.mount_point, failure)
+
+    async def _run_periodic_tasks(self) -> None:
+        """Send a rollback request every minute, as Vault does. Plugins also do their own periodic work in it."""
+        while True:
+            await asyncio.sleep(ROLLBACK_INTERVAL_SECONDS)
+            if not self.system.uses(self):  # the transaction that was to create the mount was not committed
+                return await self._stop_instance()
+            if self._instance.ready and not self._initialized:
+                with suppress(CaveauError):  # the plugin has exited; the rollback restarts it
+                    await self._initialize()
+            await self._roll_back()
+
+    async def _roll_back(self, *, immediate: bool = False, during_setup: bool = False) -> None:
+        """Let the plugin undo the unfinished work in its write-ahead log. Failures are logged. Without ``immediate``,
+        it skips recent entries, whose requests may still be running."""
+        req = Request("rollback", "", _NO_STORAGE, {"immediate": True} if immediate else {})
+        call = self._instance.call_running if during_setup else self._instance.call
+        try:
+            reply = await call(backend.HANDLE_REQUEST, await self._encoder.encode(req, "rollback", ""))
+            await decode_reply(reply, "rollback", HeaderPolicy())
+        except UnsupportedOperation:  # the plugin has no write-ahead log
             pass
         except CaveauError as error:
             _log.warning("the plugin at %s could not tidy: %s", self.context.mount_point, error)
 
-    async def _prepare(self, guest: Guest) -> None:
-        """Set up the plugin's part for this mount, after its program has started."""
-        assert guest.process is not None
-        self._service = await guest.process.serve({**self._storage.methods, **services(self.system)})
-        setup = written({1: self._service, 2: self.context.options, 3: self.context.uuid})
-        if problem := (await guest.ask("/pb.Backend/Setup", setup)).text(1):
-            raise Unavailable(f"the plugin {guest.program.name} cannot be set up: {problem}")
-        if (kind := await kind_of(guest)) not in (guest.program.kind, None):
-            raise InvalidRequest(f"the plugin {guest.program.name} is of the type {kind}, not {guest.program.kind}")
-        self._paths = SpecialPaths((await guest.ask("/pb.Backend/SpecialPaths", b"")).message(1))
-        with suppress(Unimplemented):
-            reply = await guest.ask("/pb.Backend/Initialize", b"")
-            if reply.has(1):
-                raise Unavailable(f"the plugin {guest.program.name} cannot be initialized: {reply.message(1).text(2)}")
-        if self._started:  # the program has ended, and with it all that it was doing
-            await self._roll_back(guest.ask, immediate=True)
-        self._started = True
+    async def _stop_instance(self) -> None:
+        await self._instance.drain(_CLEANUP_TIMEOUT_SECONDS)  # after a reload, requests may still be using this engine
+        await self._instance.clean_up(backend.CLEANUP, _CLEANUP_TIMEOUT_SECONDS)
+        await self._instance.stop()
+
+
+def _with_lease_data(req: Request, lease: Lease) -> Request:
+    """Return a renewal or revocation request with the data that was issued under the lease, as plugins expect."""
+    return replace(req, data=lease.internal.get("data") or {})
 
 
 class RevokeOnlyEngine(PluginEngine):
     """A stored mount of a plugin that its namespace may not use. It rejects all requests and renewals with ``denial``.
     The plugin is started only to revoke leases, so that the credentials it has issued do not stay valid."""
 
-    def __init__(self, context: Context, program: Program, programs: Programs, denial: str) -> None:
-        super().__init__(context, program, programs)
+    def __init__(self, context: Context, spec: PluginSpec, pool: ProcessPool, denial: str) -> None:
+        super().__init__(context, spec, pool)
         self._denial = denial
 
     async def setup(self, storage: View) -> None:
@@ -299,9 +317,7 @@ class RevokeOnlyEngine(PluginEngine):
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         raise Unavailable(self._denial)
 
-    async def _handle(
-        self, req: Request, op: str, more: Mapping[int, Value], lease: Lease | None = None, number: str = ""
-    ) -> Response | None:
+    async def _handle(self, req: Request, op: str, **options: Any) -> Response | None:
         if op != "revoke":
             raise Unavailable(self._denial)
-        return await super()._handle(req, op, more, lease, number)
+        return await super()._handle(req, op, **options)

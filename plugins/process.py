@@ -1,8 +1,9 @@
-"""A running program, and the connection to it."""
+"""A running plugin process, and the connections to and from it."""
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import os
 import shutil
@@ -10,187 +11,252 @@ import signal
 import ssl
 import sys
 import tempfile
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
 import psutil
 
-from ..framework.protobuf import Message, written
-from ..framework.tasks import Group, end
-from . import output, rpc
-from .handshake import Credentials, Greeting, NotStarted, environment
-from .http2 import Connection
-from .image import Image
-from .program import Program
+from ..framework.protobuf import Empty
+from ..framework.tasks import Group, NamedLocks, end
+from . import logs, rpc
+from .errors import PluginNotStarted
+from .executable import VerifiedExecutable
+from .handshake import REBUILD_ADVICE, TLS_SERVER_NAME, Credentials, Handshake, plugin_environment
+from .http2 import Connection, Stream
+from .proto import go_plugin
+from .spec import PluginSpec
 
-START_SECONDS = 60.0
-_STOP_SECONDS = 2.0
-_FOLDER = "caveau-plugin-"
-_STARTER = str(Path(__file__).with_name("starter.py"))
+START_TIMEOUT_SECONDS = 60.0
+_STOP_TIMEOUT_SECONDS = 2.0
+_DIRECTORY_PREFIX = "caveau-plugin-"
+_LAUNCHER = str(Path(__file__).with_name("launcher.py"))
+_TLS_PROVIDER_FAILURE = b"plugin tls init"  # what go-plugin logs before it exits, if the plugin's own TLS setup fails
 
 
-class Process:
-    """``multiplexed``: whether one process serves several mounts, each by an id of its own."""
+class PluginProcess:
+    """``multiplexed``: whether the process can serve several instances, each with its own ID."""
 
-    def __init__(self, program: Program, folder: str, process: asyncio.subprocess.Process) -> None:
-        self.program = program
+    def __init__(self, spec: PluginSpec, directory: str, process: asyncio.subprocess.Process) -> None:
+        self.spec = spec
         self.multiplexed = False
-        self.users = 0  # mounts and database connections
-        self.connection: Connection | None = None
-        self._folder = folder
+        self.connection = Connection()
+        self._directory = directory
         self._process = process
-        self._log = logging.getLogger(f"{__package__}.{program.name}")
+        self._log = logging.getLogger(f"{__package__}.{spec.name}")
         self._tasks = Group()
         self._services: dict[int, tuple[rpc.Service, asyncio.Server]] = {}
-        self._next_service = 1
-        self._broker: rpc.Conversation
-        self._accepts: ssl.SSLContext
+        self._service_ids = itertools.count(1)
+        self._tls_provider_failed = False
+        self._broker: Stream
+        self._server_tls: ssl.SSLContext
 
     @classmethod
-    async def start(cls, program: Program) -> Process:
-        """Raises InvalidRequest if the file is missing or has another checksum, and NotStarted."""
+    async def start(cls, spec: PluginSpec) -> PluginProcess:
+        """Start a plugin and connect to it. Raises InvalidRequest if its binary is missing or has the wrong checksum,
+        and PluginNotStarted."""
         try:
-            folder = await asyncio.to_thread(_new_folder)
+            directory = await asyncio.to_thread(_create_socket_directory)
         except OSError as error:
-            raise NotStarted(f"the sockets of plugins need a temporary folder: {error.strerror or error}") from None
-        credentials = Credentials.new()
+            reason = error.strerror or error
+            raise PluginNotStarted(f"the sockets of plugins need a temporary folder: {reason}") from None
+        credentials = Credentials.generate()
         try:
-            running = cls(program, folder, await _spawn(program, folder, credentials))
+            process = cls(spec, directory, await _spawn(spec, directory, credentials))
         except BaseException:
-            await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+            await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
             raise
         try:
-            async with asyncio.timeout(START_SECONDS):
-                await running._greet(credentials)
+            async with asyncio.timeout(START_TIMEOUT_SECONDS):
+                await process._connect(await process._read_handshake(), credentials)
         except TimeoutError:
-            await running._end()
-            problem = f"has not answered within {START_SECONDS:g} seconds"
-            raise NotStarted(f"the program of the plugin {program.name} {problem}") from None
-        except (OSError, rpc.CallFailed) as error:
-            await running._end()
-            raise NotStarted(f"the program of the plugin {program.name} does not start: {error}") from error
+            await process._kill()
+            problem = f"has not answered within {START_TIMEOUT_SECONDS:g} seconds"
+            raise PluginNotStarted(f"the program of the plugin {spec.name} {problem}") from None
+        except (OSError, ValueError, rpc.RpcError) as error:
+            await process._kill()
+            raise PluginNotStarted(f"the program of the plugin {spec.name} does not start: {error}") from error
         except BaseException:
-            await running._end()
+            await process._kill()
             raise
-        running._log.info("the program has started, with the process id %d", running.pid)
-        return running
+        process._log.info("the program has started, with the process id %d", process.pid)
+        return process
 
     @property
     def alive(self) -> bool:
-        return self._process.returncode is None and self.connection is not None and self.connection.open
+        return self._process.returncode is None and self.connection.is_open
 
     @property
     def pid(self) -> int:
         return self._process.pid
 
-    async def call(self, method: str, request: bytes, seconds: float, instance: str = "", number: str = "") -> bytes:
-        """Raises CallFailed."""
-        assert self.connection is not None
-        return await rpc.call(self.connection, method, request, seconds, instance, number)
+    async def add_service(self, handlers: rpc.Handlers) -> int:
+        """Serve methods to the plugin on a new socket. Return the broker ID under which the plugin finds them."""
+        service_id, service = next(self._service_ids), rpc.Service(handlers)
+        path = str(Path(self._directory, f"service{service_id}"))
+        loop = asyncio.get_running_loop()
+        server = await loop.create_unix_server(service.create_connection, path, ssl=self._server_tls)
+        self._services[service_id] = service, server
+        await rpc.send_message(self._broker, go_plugin.ConnInfo(service_id=service_id, network="unix", address=path))
+        return service_id
 
-    async def serve(self, handlers: Mapping[str, rpc.Handler]) -> int:
-        """Offer methods to the plugin. Returns the number by which it finds them."""
-        number, self._next_service = self._next_service, self._next_service + 1
-        service = rpc.Service(handlers)
-        path = str(Path(self._folder, f"service{number}"))
-        server = await asyncio.get_running_loop().create_unix_server(service.connect, path, ssl=self._accepts)
-        self._services[number] = service, server
-        self._broker.send(written({1: number, 2: "unix", 3: path}))
-        return number
-
-    def withdraw(self, number: int) -> None:
-        """Offer these methods no longer."""
-        if (found := self._services.pop(number, None)) is not None:
-            service, server = found
+    def remove_service(self, service_id: int) -> None:
+        """Close a service's socket and connections, if it still exists."""
+        if service_id in self._services:
+            service, server = self._services.pop(service_id)
             server.close()
             service.close()
 
     async def stop(self) -> None:
-        """End the program, which may first finish what it does."""
+        """Ask the plugin to shut down, and kill it if it does not exit in time."""
         if self.alive:
-            with suppress(rpc.CallFailed):
-                await self.call("/plugin.GRPCController/Shutdown", b"", _STOP_SECONDS)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_STOP_SECONDS):
-                    await self._process.wait()
-        await self._end()
+            with suppress(rpc.RpcError, ValueError):
+                await rpc.call(self.connection, go_plugin.SHUTDOWN, Empty(), _STOP_TIMEOUT_SECONDS)
+            await self._wait_for_exit()
+        await self._kill()
 
-    async def _end(self) -> None:
-        """End the program at once, with all processes that it has started."""
+    async def _kill(self) -> None:
+        """Kill the plugin's process group, and release everything that belongs to it."""
         with suppress(ProcessLookupError):
             os.killpg(self.pid, signal.SIGKILL)
-        if self.connection is not None:
-            self.connection.close()
-        for number in [*self._services]:
-            self.withdraw(number)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_STOP_SECONDS):
-                await self._process.wait()
+        self.connection.close()
+        for service_id in [*self._services]:
+            self.remove_service(service_id)
+        await self._wait_for_exit()
         await end(*self._tasks)
-        await asyncio.to_thread(shutil.rmtree, self._folder, ignore_errors=True)
+        await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
 
-    async def _greet(self, credentials: Credentials) -> None:
-        """Read the first line, and connect."""
-        process, name = self._process, self.program.name
-        assert process.stdout is not None
-        assert process.stderr is not None
-        self._tasks.begin(output.follow(process.stderr, self._log))
+    async def _wait_for_exit(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_STOP_TIMEOUT_SECONDS):
+                await self._process.wait()
+
+    async def _read_handshake(self) -> Handshake:
+        """Read the plugin's first line, and start logging all other output. Raises PluginNotStarted."""
+        stdout, stderr, name = self._process.stdout, self._process.stderr, self.spec.name
+        assert stdout is not None
+        assert stderr is not None
+        stderr_logged = self._tasks.begin(self._log_output(stderr))
         try:
-            line = await process.stdout.readline()
-        except ValueError:  # it is too long
+            line = await stdout.readline()
+        except ValueError:  # the line is too long to be a handshake
             line = b"?"
-        if not line:
-            raise NotStarted(f"the program of the plugin {name} has ended at once; the server's log has its messages")
-        self._tasks.begin(output.follow(process.stdout, self._log))
-        greeting = Greeting.parse(line, self.program)
+        if line:
+            self._tasks.begin(self._log_output(stdout))
+            return Handshake.parse(line, self.spec)
+        await asyncio.wait([stderr_logged], timeout=_STOP_TIMEOUT_SECONDS)
+        if self._tls_provider_failed:
+            # Before Vault 1.12, plugins ignored the certificate in their environment. They called the server's API to
+            # unwrap one, with a token that Caveau does not issue.
+            raise PluginNotStarted(
+                f"the plugin {name} was built for a version of Vault that is too old: it does not support automatic "
+                f"mutual TLS. {REBUILD_ADVICE}"
+            )
+        raise PluginNotStarted(f"the program of the plugin {name} has ended at once; the server's log has its messages")
+
+    async def _connect(self, handshake: Handshake, credentials: Credentials) -> None:
+        """Connect to the plugin, check its health, and open the broker and stdio streams."""
+        name, connection = self.spec.name, self.connection
         try:
-            context, self._accepts = await asyncio.to_thread(credentials.contexts, greeting.certificate)
+            client_tls, self._server_tls = await asyncio.to_thread(credentials.tls_contexts, handshake.certificate)
         except ssl.SSLError:
-            raise NotStarted(f"the plugin {name} has sent a certificate that is not valid") from None
-        if greeting.network != "unix":
-            raise NotStarted(f"the plugin {name} does not listen on a unix socket")
-        _, connection = await asyncio.get_running_loop().create_unix_connection(
-            Connection, greeting.address, ssl=context, server_hostname="localhost"
+            raise PluginNotStarted(f"the plugin {name} has sent a certificate that is not valid") from None
+        if handshake.network != "unix":
+            raise PluginNotStarted(f"the plugin {name} does not listen on a unix socket")
+        await asyncio.get_running_loop().create_unix_connection(
+            lambda: connection, handshake.address, ssl=client_tls, server_hostname=TLS_SERVER_NAME
         )
-        self.connection = connection
-        await connection.ready
-        health = Message(await self.call("/grpc.health.v1.Health/Check", written({1: "plugin"}), START_SECONDS))
-        if health.number(1) != 1:
-            raise NotStarted(f"the plugin {name} says that it is not ready")
-        self._broker = rpc.Conversation(connection, "/plugin.GRPCBroker/StartStream", lambda _: None)
-        rpc.Conversation(connection, "/plugin.GRPCStdio/StreamStdio", self._print).send(b"", last=True)
+        health_check = go_plugin.HealthCheckRequest(service="plugin")
+        health = await rpc.call(connection, go_plugin.HEALTH_CHECK, health_check, START_TIMEOUT_SECONDS)
+        if health.status != go_plugin.SERVING:
+            raise PluginNotStarted(f"the plugin {name} says that it is not ready")
+        self._broker = await rpc.start_streaming_call(connection, go_plugin.START_BROKER_STREAM)
+        stdio = await rpc.start_streaming_call(connection, go_plugin.STREAM_STDIO)
+        await rpc.send_message(stdio, Empty(), end_stream=True)
+        self._tasks.begin(self._log_stdio(stdio))
         try:
-            method = "/pluginutil.multiplexing.PluginMultiplexing/MultiplexingSupport"
-            self.multiplexed = Message(await self.call(method, b"", START_SECONDS)).flag(1)
-        except rpc.CallFailed as error:
-            if error.code != rpc.UNIMPLEMENTED:
+            multiplexing = await rpc.call(connection, go_plugin.MULTIPLEXING_SUPPORT, Empty(), START_TIMEOUT_SECONDS)
+            self.multiplexed = multiplexing.supported
+        except rpc.RpcError as error:
+            if error.code != rpc.Status.UNIMPLEMENTED:
                 raise
 
-    def _print(self, printed: Message) -> None:
-        """What the plugin has printed, after its first line."""
-        for line in printed.raw(2).split(b"\n"):
-            output.write(line, self._log)
+    async def _log_output(self, pipe: asyncio.StreamReader) -> None:
+        async for line in logs.read_lines(pipe):
+            self._tls_provider_failed |= _TLS_PROVIDER_FAILURE in line
+            logs.log_line(line, self._log)
+
+    async def _log_stdio(self, stdio: Stream) -> None:
+        """Log what the plugin prints after the handshake, which go-plugin redirects into a gRPC stream."""
+        with suppress(ConnectionError, ValueError, rpc.RpcError):
+            async for message in rpc.receive_messages(stdio):
+                for line in go_plugin.StdioData.decode(message).data.split(b"\n"):
+                    logs.log_line(line, self._log)
+        stdio.close()
 
 
-def _new_folder() -> str:
-    """A folder for sockets. Those of servers that were killed are removed."""
-    for old in Path(tempfile.gettempdir()).glob(f"{_FOLDER}*-*"):
-        server = old.name.removeprefix(_FOLDER).partition("-")[0]
-        if server.isdecimal() and not psutil.pid_exists(int(server)):
-            shutil.rmtree(old, ignore_errors=True)
-    return tempfile.mkdtemp(prefix=f"{_FOLDER}{os.getpid()}-")
+class ProcessPool:
+    """The running plugin processes. A multiplexed plugin has one process for all of its instances."""
+
+    def __init__(self) -> None:
+        self._reference_counts: dict[PluginProcess, int] = {}
+        self._shared: dict[PluginSpec, PluginProcess] = {}
+        self._start_locks = NamedLocks()
+
+    def __len__(self) -> int:
+        return len(self._reference_counts)
+
+    async def acquire(self, spec: PluginSpec) -> PluginProcess:
+        """Return a process for a new instance, starting one if needed. Raises InvalidRequest and PluginNotStarted."""
+        async with self._start_locks(repr(spec)):
+            process = self._shared.get(spec)
+            if process is None or not process.alive:
+                process = await PluginProcess.start(spec)
+                if process.multiplexed:
+                    self._shared[spec] = process
+            self._reference_counts[process] = self._reference_counts.get(process, 0) + 1
+            return process
+
+    def stop_sharing(self, process: PluginProcess) -> None:
+        """Give future instances a new process. Existing instances keep this one."""
+        if self._shared.get(process.spec) is process:
+            del self._shared[process.spec]
+
+    async def release(self, process: PluginProcess) -> None:
+        """Undo one ``acquire``. The process is stopped when its last instance releases it."""
+        if process not in self._reference_counts:  # the pool was closed
+            return
+        self._reference_counts[process] -= 1
+        if not self._reference_counts[process]:
+            self.stop_sharing(process)
+            await process.stop()
+            self._reference_counts.pop(process, None)  # only now, so that ``close`` finishes an interrupted stop
+
+    async def close(self) -> None:
+        """Stop the remaining processes, such as that of a mount that was being disabled when the server was sealed."""
+        while self._reference_counts:
+            process, _ = self._reference_counts.popitem()
+            self.stop_sharing(process)
+            await process.stop()
 
 
-async def _spawn(program: Program, folder: str, credentials: Credentials) -> asyncio.subprocess.Process:
-    """Start a program as a process group of its own. Raises InvalidRequest."""
-    image = await asyncio.to_thread(Image, program, folder)
+def _create_socket_directory() -> str:
+    """Create a private directory for a plugin's sockets, and remove those that killed servers have left behind."""
+    for directory in Path(tempfile.gettempdir()).glob(f"{_DIRECTORY_PREFIX}*-*"):
+        server_pid = directory.name.removeprefix(_DIRECTORY_PREFIX).partition("-")[0]
+        if server_pid.isdecimal() and not psutil.pid_exists(int(server_pid)):
+            shutil.rmtree(directory, ignore_errors=True)
+    return tempfile.mkdtemp(prefix=f"{_DIRECTORY_PREFIX}{os.getpid()}-")
+
+
+async def _spawn(spec: PluginSpec, directory: str, credentials: Credentials) -> asyncio.subprocess.Process:
+    """Verify a plugin's binary, and run it in a new process group. Raises InvalidRequest."""
+    executable = await asyncio.to_thread(VerifiedExecutable, spec, directory)
     pipe = asyncio.subprocess.PIPE
     try:
         return await asyncio.create_subprocess_exec(
-            sys.executable, "-I", "-S", _STARTER, image.file, str(os.getpid()), program.path, *program.args,
-            stdin=asyncio.subprocess.DEVNULL, stdout=pipe, stderr=pipe, env=environment(program, credentials, folder),
-            cwd="/", pass_fds=(image.descriptor,), start_new_session=True,
+            sys.executable, "-I", "-S", _LAUNCHER, executable.reference, str(os.getpid()), spec.path, *spec.args,
+            stdin=asyncio.subprocess.DEVNULL, stdout=pipe, stderr=pipe, cwd="/", start_new_session=True,
+            env=plugin_environment(spec, credentials, directory), pass_fds=(executable.descriptor,),
         )  # fmt: skip
     finally:
-        image.close()
+        executable.close()

@@ -1,250 +1,187 @@
-"""gRPC over one connection: calls to a plugin, and its own calls to the server."""
+"""gRPC over an HTTP/2 connection: the server's calls to a plugin, and the plugin's calls back to the server.
+
+``grpcio`` cannot be used, because its TLS library rejects the P-521 certificates that plugins present.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import ContextVar
-from functools import lru_cache
-from typing import Final, TypeAlias
+from enum import IntEnum
+from typing import Any, TypeAlias
 from urllib.parse import quote, unquote
 from weakref import WeakSet
 
 from ..framework.errors import CaveauError, forget_traceback
 from ..framework.protobuf import Message
-from ..framework.tasks import Group
-from .http2 import Connection, Headers, Stream, encoded
+from .http2 import Connection, Headers, Stream
+from .proto import Method, RequestT, ResponseT
 
-Handler: TypeAlias = Callable[[Message], Awaitable[bytes]]
-"""Answers a call of the plugin: the request, and the encoded answer."""
+Handlers: TypeAlias = Mapping[Method[Any, Any], Callable[[Any], Awaitable[Message]]]
+"""The methods of a service. Each handler takes its method's request message, and returns the response message."""
 
-LARGEST = 32 << 20
-"""Bytes of a message, in both directions."""
+MAX_MESSAGE_BYTES = 32 << 20
+"""The limit for a message from a plugin."""
 
-_NUMBER = "snapshot_id"  # the only header that a plugin repeats when it uses its storage for a request
-_PREFIX = 5  # bytes before a message: whether it is compressed, and its length
-UNKNOWN, DEADLINE, EXHAUSTED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE = 2, 4, 8, 12, 13, 14
+_PREFIX_BYTES = 5  # before each message: a compression flag, and the length
+_MAX_STATUS_MESSAGE_LENGTH = 2000
+_CALL_ID_HEADER = b"snapshot_id"  # the only metadata that the SDK copies from a request to its storage calls
+_RESPONSE_HEADERS = ((b":status", b"200"), (b"content-type", b"application/grpc"))
 _log = logging.getLogger(__name__)
-_HEAD: Final = encoded([(":status", "200"), ("content-type", "application/grpc")])
-_SUCCESS: Final = encoded([("grpc-status", "0")])
+
+parent_call_id: ContextVar[str] = ContextVar("parent_call_id", default="")
+"""In a handler: the ``call_id`` of the call that the plugin is working on. Empty with older versions of the SDK."""
 
 
-class CallFailed(Exception):
-    """The status of a call that has no answer. ``code`` is gRPC's."""
+class Status(IntEnum):
+    """The gRPC status codes that are used here."""
+
+    OK = 0
+    UNKNOWN = 2
+    DEADLINE_EXCEEDED = 4
+    RESOURCE_EXHAUSTED = 8
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+
+
+class RpcError(Exception):
+    """A call that did not produce a response. ``code`` is its gRPC status code."""
 
     def __init__(self, code: int, message: str) -> None:
         super().__init__(message)
         self.code = code
 
 
-answering: ContextVar[str] = ContextVar("answering", default="")
-"""In a ``Handler``: for which call the plugin asks this, as ``number`` of ``call`` has named it. Empty if the plugin
-was built with an old version of Vault's SDK."""
-
-
 async def call(
-    connection: Connection, method: str, request: bytes, seconds: float, instance: str = "", number: str = ""
-) -> bytes:
-    """Call a method, such as ``/pb.Backend/Type``, and return the answer. ``instance``: which part of a multiplexed
-    plugin. ``number``: see ``answering``. Raises CallFailed."""
-    answer = _Answer()
+    connection: Connection,
+    method: Method[RequestT, ResponseT],
+    request: RequestT,
+    timeout_seconds: float,
+    *,
+    multiplex_id: str = "",
+    call_id: str = "",
+) -> ResponseT:
+    """Make a unary call. A timeout or the cancellation of the caller also cancels the call in the plugin.
+
+    ``multiplex_id`` selects an instance in a multiplexed plugin. For ``call_id``, see ``parent_call_id``. Raises
+    RpcError, and ValueError if the response is malformed.
+    """
     try:
-        stream = connection.begin(_request_headers(method, instance, number), answer)
-    except ConnectionError as error:
-        raise CallFailed(UNAVAILABLE, str(error)) from None
-    stream.send(_framed(request), b"")
-    try:
-        async with asyncio.timeout(seconds):
-            return await answer.result
+        async with asyncio.timeout(timeout_seconds):
+            stream = await connection.open_stream(_request_headers(method.path, multiplex_id, call_id))
+            try:
+                await send_message(stream, request, end_stream=True)
+                response = await _receive_last_message(stream)
+            finally:
+                stream.close()
     except TimeoutError:
-        raise CallFailed(DEADLINE, f"no answer within {seconds:g} seconds") from None
-    finally:
-        if not stream.ended:
-            stream.cancel()
+        raise RpcError(Status.DEADLINE_EXCEEDED, f"no answer within {timeout_seconds:g} seconds") from None
+    except ConnectionError as error:
+        raise RpcError(Status.UNAVAILABLE, str(error)) from None
+    status = stream.headers.get(b"grpc-status")
+    if status is None:
+        raise RpcError(Status.INTERNAL, "the answer has no status")
+    if status != b"0" or response is None:
+        details = unquote(stream.headers.get(b"grpc-message", b"").decode(errors="replace"))
+        raise RpcError(int(status) if status.isdigit() else Status.UNKNOWN, details or "the answer is empty")
+    return method.response.decode(response)
 
 
-class Conversation:
-    """A call in which both sides send messages for as long as they like."""
+async def start_streaming_call(connection: Connection, method: Method[Any, Any]) -> Stream:
+    """Start a call whose messages are exchanged with ``send_message`` and ``receive_messages``. Raises
+    ConnectionError."""
+    return await connection.open_stream(_request_headers(method.path))
 
-    def __init__(self, connection: Connection, method: str, receive: Callable[[Message], None]) -> None:
-        """Raises ConnectionError."""
-        self._parts = _Messages()
-        self._receive = receive
-        self._stream = connection.begin(_request_headers(method, ""), self)
 
-    def send(self, message: bytes, *, last: bool = False) -> None:
-        self._stream.send(_framed(message), b"" if last else None)
+async def send_message(stream: Stream, message: Message, *, end_stream: bool = False) -> None:
+    await stream.send_data(_length_prefixed(message), end_stream=end_stream)
 
-    def headers(self, fields: Headers, ended: bool) -> None:
-        pass
 
-    def data(self, part: bytes, ended: bool) -> None:
-        try:
-            for message in self._parts.add(part):
-                self._receive(Message(message))
-        except (CallFailed, ValueError):
-            self._stream.cancel()
-
-    def lost(self, reason: str) -> None:
-        pass
+async def receive_messages(stream: Stream) -> AsyncIterator[bytes]:
+    """Yield serialized messages until the peer has finished. Raises RpcError and ConnectionError."""
+    buffer = bytearray()
+    while data := await stream.receive():
+        buffer += data
+        while len(buffer) >= _PREFIX_BYTES:
+            size = int.from_bytes(buffer[1:_PREFIX_BYTES])
+            if buffer[0]:
+                raise RpcError(Status.INTERNAL, "a message is compressed")
+            if size > MAX_MESSAGE_BYTES:
+                raise RpcError(Status.RESOURCE_EXHAUSTED, f"an answer has more than {MAX_MESSAGE_BYTES >> 20} MiB")
+            if len(buffer) < _PREFIX_BYTES + size:
+                break
+            message = bytes(memoryview(buffer)[_PREFIX_BYTES : _PREFIX_BYTES + size])
+            del buffer[: _PREFIX_BYTES + size]
+            yield message
+    if buffer:
+        raise RpcError(Status.INTERNAL, "a message is truncated")
 
 
 class Service:
-    """Answers the calls that arrive on its connections."""
+    """Serves unary methods on any number of connections."""
 
-    def __init__(self, handlers: Mapping[str, Handler]) -> None:
-        self._handlers = handlers
+    def __init__(self, handlers: Handlers) -> None:
+        self._methods = {method.path: (method, handler) for method, handler in handlers.items()}
         self._connections = WeakSet[Connection]()
-        self._tasks = Group()
 
-    def connect(self) -> Connection:
-        """The protocol of a new connection, for asyncio."""
-        connection = Connection(lambda stream: _Question(self, stream))
+    def create_connection(self) -> Connection:
+        """Return the asyncio protocol for a new connection."""
+        connection = Connection(self._serve_call)
         self._connections.add(connection)
         return connection
 
     def close(self) -> None:
-        """Close all connections, which also cancels what they have asked."""
+        """Close all connections, which cancels their calls."""
         for connection in [*self._connections]:
             connection.close()
 
-    def begin(self, method: str, request: bytes, stream: Stream) -> asyncio.Task[None]:
-        return self._tasks.begin(self._answer(method, request, stream))
-
-    async def _answer(self, method: str, request: bytes, stream: Stream) -> None:
+    async def _serve_call(self, stream: Stream) -> None:
+        path = stream.headers.get(b":path", b"").decode(errors="replace")
+        parent_call_id.set(stream.headers.get(_CALL_ID_HEADER, b"").decode(errors="replace"))
+        response, status, details = b"", int(Status.OK), ""
         try:
-            handler = self._handlers.get(method)
-            if handler is None:
-                raise CallFailed(UNIMPLEMENTED, f"this server has no method {method}")
-            answer, end = _framed(await handler(Message(request))), _SUCCESS
-        except CallFailed as error:
-            answer, end = b"", _failure(error.code, str(error))
+            request = await _receive_last_message(stream)
+            if path not in self._methods:
+                raise RpcError(Status.UNIMPLEMENTED, f"this server has no method {path}")
+            method, handler = self._methods[path]
+            response = _length_prefixed(await handler(method.request.decode(request or b"")))
+        except RpcError as error:
+            status, details = error.code, str(error)
         except (CaveauError, ValueError) as error:
-            answer, end = b"", _failure(UNKNOWN, str(error))
+            status, details = Status.UNKNOWN, str(error)
             forget_traceback(error)
         except Exception:
-            _log.exception("the request %s of a plugin failed", method)
-            answer, end = b"", _failure(INTERNAL, "internal error; the server's log has the details")
-        if stream.connection.open:
-            stream.connection.answer(stream, _HEAD)
-            stream.send(answer, end)
+            _log.exception("the request %s of a plugin failed", path)
+            status, details = Status.INTERNAL, "internal error; the server's log has the details"
+        trailers = [(b"grpc-status", b"%d" % status)]
+        if details:
+            escaped = quote(details[:_MAX_STATUS_MESSAGE_LENGTH], safe=" :/,.()'", errors="replace")
+            trailers.append((b"grpc-message", escaped.encode()))
+        stream.send_headers(_RESPONSE_HEADERS)
+        await stream.send_data(response)
+        stream.send_headers(trailers, end_stream=True)
 
 
-class _Messages:
-    """Puts messages together that arrive in parts."""
-
-    def __init__(self) -> None:
-        self._parts: list[bytes] = []
-        self._held = 0  # their length
-        self._needed = _PREFIX  # bytes before there is something to do
-
-    def add(self, part: bytes) -> list[bytes]:
-        """The messages that are complete now. Raises CallFailed."""
-        self._parts.append(part)
-        self._held += len(part)
-        if self._held < self._needed:
-            return []
-        held, at, found = b"".join(self._parts), 0, []
-        self._needed = _PREFIX
-        while len(held) - at >= _PREFIX:
-            size = int.from_bytes(held[at + 1 : at + _PREFIX])
-            if held[at]:
-                raise CallFailed(INTERNAL, "a message is compressed")
-            if size > LARGEST:
-                raise CallFailed(EXHAUSTED, f"an answer has more than {LARGEST >> 20} MiB")
-            if len(held) - at < _PREFIX + size:
-                self._needed = _PREFIX + size
-                break
-            found.append(held[at + _PREFIX : at + _PREFIX + size])
-            at += _PREFIX + size
-        self._parts, self._held = [held[at:]], len(held) - at
-        return found
+async def _receive_last_message(stream: Stream) -> bytes | None:
+    """Read a stream to its end, and return its message, or None if it has none."""
+    last_message = None
+    async for message in receive_messages(stream):
+        last_message = message
+    return last_message
 
 
-class _Answer:
-    """Receives the answer to a call with one message in each direction."""
-
-    def __init__(self) -> None:
-        self.result: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        self._parts = _Messages()
-        self._message: bytes | None = None
-
-    def headers(self, fields: Headers, ended: bool) -> None:
-        if not ended or self.result.done():
-            return
-        code = fields.get(b"grpc-status", b"2")
-        if code == b"0" and self._message is not None:
-            self.result.set_result(self._message)
-            return
-        text = unquote(fields.get(b"grpc-message", b"").decode(errors="replace"))
-        self._fail(CallFailed(int(code) if code.isdigit() else UNKNOWN, text or "the answer is empty"))
-
-    def data(self, part: bytes, ended: bool) -> None:
-        try:
-            for message in self._parts.add(part):
-                self._message = message
-        except CallFailed as error:
-            self._fail(error)
-        if ended:
-            self._fail(CallFailed(INTERNAL, "the answer has no status"))
-
-    def lost(self, reason: str) -> None:
-        self._fail(CallFailed(UNAVAILABLE, reason))
-
-    def _fail(self, error: CallFailed) -> None:
-        if not self.result.done():
-            self.result.set_exception(error)
+def _length_prefixed(message: Message) -> bytes:
+    serialized = message.encode()
+    return b"\x00%b%b" % (len(serialized).to_bytes(4), serialized)
 
 
-class _Question:
-    """Receives a call of the plugin."""
-
-    def __init__(self, service: Service, stream: Stream) -> None:
-        self._service, self._stream = service, stream
-        self._method = self._number = ""
-        self._parts = _Messages()
-        self._message = b""
-        self._task: asyncio.Task[None] | None = None
-
-    def headers(self, fields: Headers, ended: bool) -> None:
-        self._method = self._method or fields.get(b":path", b"").decode(errors="replace")
-        self._number = self._number or fields.get(_NUMBER.encode(), b"").decode(errors="replace")
-        if ended:
-            self._begin()
-
-    def data(self, part: bytes, ended: bool) -> None:
-        try:
-            for message in self._parts.add(part):
-                self._message = message
-        except CallFailed:
-            self._stream.cancel()
-            return
-        if ended:
-            self._begin()
-
-    def _begin(self) -> None:
-        answering.set(self._number)  # the new task has a copy
-        self._task = self._service.begin(self._method, self._message, self._stream)
-
-    def lost(self, reason: str) -> None:
-        if self._task is not None:
-            self._task.cancel()
-
-
-@lru_cache(256)
-def _request_headers(method: str, instance: str, number: str = "") -> bytes:
-    fields = [
-        (":method", "POST"), (":scheme", "https"), (":path", method), (":authority", "localhost"),
-        ("content-type", "application/grpc"), ("te", "trailers"),
+def _request_headers(path: str, multiplex_id: str = "", call_id: str = "") -> Headers:
+    headers = [
+        (b":method", b"POST"), (b":scheme", b"https"), (b":path", path.encode()), (b":authority", b"localhost"),
+        (b"content-type", b"application/grpc"), (b"te", b"trailers"),
     ]  # fmt: skip
-    more = [("multiplex_id", instance), (_NUMBER, number)]
-    return encoded([*fields, *((name, text) for name, text in more if text)])
-
-
-def _framed(message: bytes) -> bytes:
-    return b"\x00%b%b" % (len(message).to_bytes(4), message)
-
-
-def _failure(code: int, message: str) -> bytes:
-    return encoded([("grpc-status", str(code)), ("grpc-message", quote(message[:2000], safe=" :/,.()'"))])
+    metadata = ((b"multiplex_id", multiplex_id), (_CALL_ID_HEADER, call_id))
+    return headers + [(name, value.encode()) for name, value in metadata if value]

@@ -1,4 +1,4 @@
-"""Paths for which a plugin has other rules: those that need no token, and those that need the capability ``sudo``."""
+"""The paths that a plugin declares as unauthenticated, or as requiring the ``sudo`` capability."""
 
 from __future__ import annotations
 
@@ -7,40 +7,37 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache
 
-from ..framework.protobuf import Message
 from ..framework.routes import Route
-
-_ROOT, _UNAUTHENTICATED = 1, 2
+from .proto.backend import Paths
 
 
 class SpecialPaths:
-    """In a pattern, ``+`` stands for one segment, and ``*`` at the end for anything."""
+    """In a pattern, ``+`` matches one path segment, and a trailing ``*`` matches any suffix."""
 
-    def __init__(self, paths: Message) -> None:
-        self._sudo = _compiled(paths.texts(_ROOT))
-        self._open = _compiled(paths.texts(_UNAUTHENTICATED))
+    def __init__(self, paths: Paths) -> None:
+        self._sudo = _compile_patterns(paths.root)
+        self._unauthenticated = _compile_patterns(paths.unauthenticated)
 
-    def opens(self, path: str) -> bool:
-        """Whether ``path`` needs no token."""
-        return self._open.fullmatch(path) is not None
+    def is_unauthenticated(self, path: str) -> bool:
+        return self._unauthenticated.fullmatch(path) is not None
 
     def apply(self, route: Route, path: str) -> Route:
-        """The route of a request to ``path``, given that for others."""
-        if self.opens(path):
-            return _changed(route, auth=False, sudo=False)
-        return _changed(route, auth=True, sudo=True) if self._sudo.fullmatch(path) else route
+        """Return ``route`` with the token and ``sudo`` requirements of ``path``."""
+        if self.is_unauthenticated(path):
+            return _with_requirements(route, auth=False, sudo=False)
+        return _with_requirements(route, auth=True, sudo=True) if self._sudo.fullmatch(path) else route
 
 
-def _compiled(patterns: Iterable[str]) -> re.Pattern[str]:
-    """Matches none of the paths if there are no patterns."""
-    found = []
+def _compile_patterns(patterns: Iterable[str]) -> re.Pattern[str]:
+    """Combine patterns into one regular expression. Without patterns, it matches nothing."""
+    alternatives = []
     for pattern in patterns:
-        exact = pattern.removesuffix("*")
-        segments = ("[^/]+" if segment == "+" else re.escape(segment) for segment in exact.split("/"))
-        found.append("/".join(segments) + (".*" if exact != pattern else ""))
-    return re.compile("|".join(found) if found else r"(?!)", re.DOTALL)
+        prefix = pattern.removesuffix("*")
+        segments = ("[^/]+" if segment == "+" else re.escape(segment) for segment in prefix.split("/"))
+        alternatives.append("/".join(segments) + (".*" if prefix != pattern else ""))
+    return re.compile("|".join(alternatives) if alternatives else r"(?!)", re.DOTALL)
 
 
 @lru_cache(64)
-def _changed(route: Route, *, auth: bool, sudo: bool) -> Route:
+def _with_requirements(route: Route, *, auth: bool, sudo: bool) -> Route:
     return replace(route, auth=auth, sudo=sudo)

@@ -1,120 +1,136 @@
-"""The storage of a mount, as its plugin uses it.
+"""Handles a plugin's calls to the storage of its mount.
 
-What a plugin writes is stored at once, and not with the request that it answers. Before it creates something in another
-system, it writes a note about that, with Vault's SDK below ``wal/``, and deletes the note when it has finished. If it
-finds an old note, it undoes that work. So that nothing is left between the plugin's answer and the lease in the store,
-such a note is deleted in the same transaction in which the request stores its result. Plugins that were built with an
-old version of the SDK do not say for which request they delete it. Theirs is deleted at once, as in Vault.
+Writes are committed immediately, not in the transaction of the request. Before a plugin creates a credential in another
+system, it writes a write-ahead log (WAL) entry below ``wal/``. It deletes the entry when it is done, and rolls back the
+work of entries that it finds later.
+
+That leaves a gap: if the response is lost after the deletion, the credential has neither a WAL entry nor a lease. So
+the deletion is deferred, and committed together with the lease. Older versions of the SDK do not say which request a
+storage call belongs to. Their WAL entries are deleted immediately, as in Vault.
 """
 
 from __future__ import annotations
 
 import itertools
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections import deque
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
-from typing import TypeVar
 
 from ..framework.engine import System
 from ..framework.errors import CaveauError, Unavailable
-from ..framework.protobuf import Message, written
 from ..framework.storage import View
 from . import rpc
-from .rpc import Handler
+from .errors import PluginFailed, error_text
+from .proto import host
 
-T = TypeVar("T")
-U = TypeVar("U")
-_NOTES = "wal/"
-_READ_ERROR, _WRITE_ERROR = 2, 1
-"""The field for the error in the replies to List and Get, and in those to Put and Delete."""
+_WAL_PREFIX = "wal/"
+_MAX_ABANDONED_CALLS = 256
+
+
+class TrackedCall:
+    """A request that the plugin is handling. ``has_written``: whether the plugin may have written to storage for it."""
+
+    def __init__(self, call_id: str) -> None:
+        self.id = call_id
+        self.has_written = False
 
 
 class PluginStorage:
     def __init__(self, system: System) -> None:
         self._system = system
-        self._answering = set[str]()  # the numbers of the requests that the plugin is answering
-        # Notes that are deleted for the plugin, but not yet in the store, with the numbers of their requests.
-        self._finished: dict[str, str] = {}
+        self._call_ids = itertools.count(1)
+        self._calls: dict[str, TrackedCall] = {}
+        self._abandoned_call_ids = deque[str](maxlen=_MAX_ABANDONED_CALLS)
+        self._deferred_deletions: dict[str, TrackedCall] = {}  # by WAL key; the plugin no longer sees these entries
 
     @property
-    def methods(self) -> Mapping[str, Handler]:
+    def handlers(self) -> rpc.Handlers:
         return {
-            "/pb.Storage/List": self._list,
-            "/pb.Storage/Get": self._get,
-            "/pb.Storage/Put": self._put,
-            "/pb.Storage/Delete": self._delete,
+            host.STORAGE_LIST: self._list,
+            host.STORAGE_GET: self._get,
+            host.STORAGE_PUT: self._put,
+            host.STORAGE_DELETE: self._delete,
         }
 
     @asynccontextmanager
-    async def request(self, view: View) -> AsyncIterator[str]:
-        """The plugin answers a request, whose transaction has ``view``. Yields its number for ``rpc.call``: the lowest
-        free one, because equal headers are read faster."""
-        number = next(text for text in map(str, itertools.count(1)) if text not in self._answering)
-        self._answering.add(number)
+    async def track_call(self, transaction: View) -> AsyncIterator[TrackedCall]:
+        """Defer the WAL deletions of one request, and add them to its ``transaction`` if it succeeds. The caller passes
+        the ID of the yielded call to the plugin."""
+        call = TrackedCall(str(next(self._call_ids)))
+        self._calls[call.id] = call
         try:
-            yield number
-        except Unavailable:  # nobody knows what it has done, so it finds its notes again
-            self._take(number)
+            yield call
+        except BaseException as error:
+            wal_keys = self._finish_call(call)
+            if isinstance(error, Unavailable | PluginFailed) or not isinstance(error, CaveauError):
+                # There is no usable response: the plugin crashed, timed out, sent something invalid, or the call was
+                # cancelled. It may have created a credential that will never get a lease, so its WAL entries stay for
+                # the rollback, even if a deletion is still on its way.
+                self._abandoned_call_ids.append(call.id)
+            elif wal_keys:  # the plugin reported an error, so the request's transaction will not be committed
+                await self._system.transact(lambda view: _delete_keys(view, wal_keys))
             raise
-        except CaveauError:
-            if finished := self._take(number):
-                await self._system.transact(lambda own: _delete(own, finished))
-            raise
-        else:
-            await _delete(view, self._take(number))
-        finally:
-            self._answering.discard(number)
+        await _delete_keys(transaction, self._finish_call(call))
 
-    def _take(self, number: str) -> set[str]:
-        """The notes that a request has finished."""
-        finished = {key for key, request in self._finished.items() if request == number}
-        for key in finished:
-            del self._finished[key]
-        return finished
+    def _finish_call(self, call: TrackedCall) -> list[str]:
+        """Stop tracking a call, and return the WAL keys whose deletion was deferred for it."""
+        del self._calls[call.id]
+        wal_keys = [key for key, owner in self._deferred_deletions.items() if owner is call]
+        for key in wal_keys:
+            del self._deferred_deletions[key]
+        return wal_keys
 
-    async def _list(self, request: Message) -> bytes:
-        prefix = request.text(1)
-        found = await self._reply(lambda view: view.list(prefix), lambda keys: keys, _READ_ERROR)
-        if isinstance(found, bytes):
-            return found
-        return written({1: [name for name in found if prefix + name not in self._finished]})
+    def _record_write(self) -> None:
+        """Mark the request that is writing. If the plugin does not identify it, it could be any of them."""
+        call_id = rpc.parent_call_id.get()
+        for call in self._calls.values():
+            call.has_written |= call_id in ("", call.id)
 
-    async def _get(self, request: Message) -> bytes:
-        key = request.text(1)
-        if key in self._finished:
-            return b""
-        return await self._reply(
-            lambda view: view.get(key),
-            lambda value: b"" if value is None else written({1: written({1: key, 2: value})}),
-            _READ_ERROR,
-        )
-
-    async def _put(self, request: Message) -> bytes:
-        entry = request.message(1)
-        key, value = entry.text(1), entry.raw(2)
-
-        async def put(view: View) -> None:
-            view.put(key, value)
-
-        self._finished.pop(key, None)
-        return await self._reply(put, lambda _: b"", _WRITE_ERROR)
-
-    async def _delete(self, request: Message) -> bytes:
-        key = request.text(1)
-        if key.startswith(_NOTES) and (number := rpc.answering.get()) in self._answering:
-            self._finished[key] = number
-            return b""
-        return await self._reply(lambda view: _delete(view, {key}), lambda _: b"", _WRITE_ERROR)
-
-    async def _reply(
-        self, work: Callable[[View], Awaitable[T]], encode: Callable[[T], U], error_field: int
-    ) -> U | bytes:
-        """The encoded result of ``work``, or the error that the plugin gets instead."""
+    async def _list(self, request: host.StorageListArgs) -> host.StorageListReply:
+        prefix = request.prefix
         try:
-            return encode(await self._system.transact(work))
+            names = await self._system.transact(lambda view: view.list(prefix))
         except CaveauError as error:
-            return written({error_field: str(error) or type(error).__name__})
+            return host.StorageListReply(err=error_text(error))
+        return host.StorageListReply(keys=[name for name in names if prefix + name not in self._deferred_deletions])
+
+    async def _get(self, request: host.StorageKeyArgs) -> host.StorageGetReply:
+        key = request.key
+        if key in self._deferred_deletions:
+            return host.StorageGetReply()
+        try:
+            value = await self._system.transact(lambda view: view.get(key))
+        except CaveauError as error:
+            return host.StorageGetReply(err=error_text(error))
+        return host.StorageGetReply(entry=None if value is None else host.StorageEntry(key=key, value=value))
+
+    async def _put(self, request: host.StoragePutArgs) -> host.StorageWriteReply:
+        async def put(view: View) -> None:
+            view.put(request.entry.key, request.entry.value)
+
+        self._record_write()
+        self._deferred_deletions.pop(request.entry.key, None)
+        try:
+            await self._system.transact(put)
+        except CaveauError as error:
+            return host.StorageWriteReply(err=error_text(error))
+        return host.StorageWriteReply()
+
+    async def _delete(self, request: host.StorageKeyArgs) -> host.StorageWriteReply:
+        key, call_id = request.key, rpc.parent_call_id.get()
+        self._record_write()
+        if key.startswith(_WAL_PREFIX) and call_id in self._calls:
+            self._deferred_deletions[key] = self._calls[call_id]
+            return host.StorageWriteReply()
+        if key.startswith(_WAL_PREFIX) and call_id in self._abandoned_call_ids:
+            return host.StorageWriteReply(err="the request was cancelled")
+        try:
+            await self._system.transact(lambda view: _delete_keys(view, [key]))
+        except CaveauError as error:
+            return host.StorageWriteReply(err=error_text(error))
+        return host.StorageWriteReply()
 
 
-async def _delete(view: View, keys: set[str]) -> None:
+async def _delete_keys(view: View, keys: Iterable[str]) -> None:
     for key in keys:
         view.delete(key)

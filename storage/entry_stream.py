@@ -1,15 +1,20 @@
-"""A stream of entries, as snapshots of Vault have it. Each entry is a protocol buffer with the key (1) and the value
-(2), after its length."""
+"""A stream of entries, as in Vault's snapshots: each is a ``StorageEntry`` message, preceded by its length."""
 
 from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable, Iterator
 
-from ..framework.protobuf import Message, length, varint
+from ..framework.protobuf import Message, field
+from ..framework.varint import decode_varint, encode_varint
 
 _PART = 1 << 20
 _LONGEST = 1 << 30  # bytes of an entry
+
+
+class StorageEntry(Message):
+    key: bytes = field(1)
+    value: bytes = field(2)
 
 
 def _digits(number: str) -> str:
@@ -36,9 +41,8 @@ def encoded(state: sqlite3.Connection) -> Iterator[bytes]:
     held: list[bytes] = []
     size = 0
     for key, value in state.execute("SELECT k, v FROM entries ORDER BY k"):
-        name = key.encode()
-        entry = b"\x0a%b%b\x12%b%b" % (length(len(name)), name, length(len(value)), value)
-        held += (length(len(entry)), entry)
+        entry = StorageEntry(key=key.encode(), value=value).encode()
+        held += (encode_varint(len(entry)), entry)
         size += len(entry)
         if size >= _PART:
             yield b"".join(held)
@@ -55,15 +59,15 @@ def decoded(blocks: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:
         at = 0
         while True:
             try:
-                size, start = varint(held, at)
+                size, start = decode_varint(held, at)
             except ValueError:
                 break  # the length itself is not complete
             if size > _LONGEST:
                 raise ValueError(f"an entry has {size} bytes")
             if start + size > len(held):
                 break
-            entry = Message(held[start : start + size])
-            yield entry.raw(1), entry.raw(2)
+            entry = StorageEntry.decode(held[start : start + size])
+            yield entry.key, entry.value
             at = start + size
         held = held[at:]
     if held:

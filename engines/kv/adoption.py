@@ -14,9 +14,9 @@ from itertools import islice
 from ...framework.adoption import NewMount, OldMount
 from ...framework.clock import exact_rfc3339
 from ...framework.jsontext import loads
-from ...framework.protobuf import Message
+from ...framework.protobuf import Timestamp
 from ...framework.storage import View
-from . import authors, v1
+from . import authors, proto, v1
 from .authors import Author
 from .paths import is_secret
 from .records import Config, Secret, Version, version_of
@@ -39,19 +39,18 @@ async def adopt(engine: v1.KvV1 | KvV2, old: OldMount, new: NewMount) -> None:
 async def _adopt_v2(old: OldMount, new: NewMount) -> None:
     folder = f"{old.aware_uuid}/"
     if raw := old.get(f"{folder}config"):
-        await new.put(CONFIG, _config(Message(raw)).dump())
+        await new.put(CONFIG, _config(proto.Configuration.decode(raw)).dump())
     salt = old.get(f"{folder}salt") or b""
     for key in old.keys(f"{folder}metadata/"):
-        metadata = Message(old.get(key) or b"")
-        path = metadata.text(1)
+        metadata = proto.KeyMetadata.decode(old.get(key) or b"")
+        path = metadata.key
         if not is_secret(path):
             new.leave(f"metadata/{path}", "its metadata cannot be read")
             continue
         versions: dict[str, Version] = {}
         created_by, deleted_by = dict[str, Author](), dict[str, Author]()
-        for found in sorted(metadata.messages(2), key=lambda each: each.number(1)):
-            number, version = found.number(1), found.message(2)
-            destroyed = version.flag(3)
+        for number, version in sorted(metadata.versions.items()):
+            destroyed = version.destroyed
             if not destroyed:
                 name = hashlib.sha256(salt + f"{path}|{number}".encode()).hexdigest()
                 stored = old.get(f"{folder}versions/{name[:3]}/{name[3:]}")
@@ -59,15 +58,16 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
                     new.leave(f"data/{path}?version={number}", "its data was missing already")
                     destroyed = True
                 else:
-                    await new.put(version_key(path, number), Message(stored).raw(1))
-            versions[str(number)] = version_of(_time(version.message(1)), _time(version.message(2)), destroyed)
-            for by, field in (created_by, 4), (deleted_by, 5):
-                if version.has(field):
-                    by[str(number)] = _author(version.message(field))
+                    await new.put(version_key(path, number), proto.Version.decode(stored).data)
+            versions[str(number)] = version_of(_time(version.created_time), _time(version.deletion_time), destroyed)
+            if version.created_by is not None:
+                created_by[str(number)] = _author(version.created_by)
+            if version.deleted_by is not None:
+                deleted_by[str(number)] = _author(version.deleted_by)
         secret = _secret(metadata, versions).changed(created_by=created_by, deleted_by=deleted_by)
         await new.put(metadata_key(path), secret.encode())
     await new.count("secrets", sum(1 for _ in old.keys(f"{folder}metadata/")), metadata_key(""))
-    if not Message(old.get(f"{folder}upgrading") or b"").flag(2):
+    if not proto.UpgradeInfo.decode(old.get(f"{folder}upgrading") or b"").done:
         await _adopt_unconverted(old, new)
 
 
@@ -104,37 +104,36 @@ def _version_1_paths(old: OldMount) -> Iterator[str]:
     return (path for path in old.keys("") if not (old.aware_uuid and path.startswith(version_2)))
 
 
-def _config(stored: Message) -> Config:
+def _config(stored: proto.Configuration) -> Config:
     return Config(
-        cas_required=stored.flag(2),
-        delete_version_after=max(int(stored.seconds(3)), -1),
-        max_versions=stored.number(1),
-        metadata_cas_required=stored.flag(400),
+        cas_required=stored.cas_required,
+        delete_version_after=max(int(stored.delete_version_after.to_seconds()), -1),
+        max_versions=stored.max_versions,
+        metadata_cas_required=stored.metadata_cas_required,
     )
 
 
-def _secret(stored: Message, versions: dict[str, Version]) -> Secret:
+def _secret(stored: proto.KeyMetadata, versions: dict[str, Version]) -> Secret:
     return Secret(
-        cas_required=stored.flag(8),
-        created_time=_time(stored.message(5)),
-        current_metadata_version=stored.number(401),
-        current_version=stored.number(3),
-        custom_metadata=stored.pairs(10) or None,
-        delete_version_after=int(stored.seconds(9)),
-        max_versions=stored.number(7),
-        metadata_cas_required=stored.flag(400),
-        oldest_version=stored.number(4),
-        updated_time=_time(stored.message(6)),
+        cas_required=stored.cas_required,
+        created_time=_time(stored.created_time),
+        current_metadata_version=stored.current_metadata_version,
+        current_version=stored.current_version,
+        custom_metadata=dict(stored.custom_metadata) or None,
+        delete_version_after=int(stored.delete_version_after.to_seconds()),
+        max_versions=stored.max_versions,
+        metadata_cas_required=stored.metadata_cas_required,
+        oldest_version=stored.oldest_version,
+        updated_time=_time(stored.updated_time),
         versions=versions,
-        last_updated_by=_author(stored.message(11)) if stored.has(11) else "",
+        last_updated_by=_author(stored.last_updated_by) if stored.last_updated_by else "",
     )
 
 
-def _author(stored: Message) -> Author:
-    return authors.join(stored.text(2), stored.text(3), stored.text(4), stored.text(1))
+def _author(stored: proto.Attribution) -> Author:
+    return authors.join(stored.operation, stored.entity_id, stored.client_id, stored.actor)
 
 
-def _time(stored: Message) -> str:
-    """A time with all nine decimals of the old server, as clients have seen it; empty if there is none."""
-    seconds = stored.number(1)
-    return exact_rfc3339(seconds, stored.number(2)) if seconds else ""
+def _time(stored: Timestamp) -> str:
+    """Format a time with all nine decimals, as clients of the old server saw it. Return "" if it is not set."""
+    return exact_rfc3339(stored.seconds, stored.nanos) if stored.seconds else ""

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from ...framework.adoption import reported
-from ...framework.protobuf import Message
 from ..clients import ledger
 from ..clients.config import CHOICES, CONFIG_KEY, ClientCounting
 from ..clients.ledger import Client, Kind, month_of
 from ..mounts.layout import ROOT
 from .old_namespace import OldNamespace
+from .proto import EntityActivityLog
 
 _FOLDER: Final = "sys/counters/activity/"
 _PLACE: Final = "sys/internal/counters/activity"
@@ -27,17 +27,18 @@ async def take_clients(root: OldNamespace) -> None:
     for name in root.keys(f"{_FOLDER}log/entity/"):
         with reported(root, f"{_PLACE}/{name}"):
             month = float(name.partition("/")[0])
-            clients = list(_clients(root.message(f"{_FOLDER}log/entity/{name}"), month))
+            clients = list(_clients(root.message(EntityActivityLog, f"{_FOLDER}log/entity/{name}"), month))
             async with root.changing() as txn:
                 await ledger.add(txn, clients)
             root.took(_PLACE, len(clients))
 
 
-def _clients(segment: Message, month: float) -> Iterator[Client]:
+def _clients(segment: EntityActivityLog, month: float) -> Iterator[Client]:
     """The clients of a part of a month, which begins at ``month``. Older servers have stored fewer fields."""
-    for each in segment.messages(1):
-        kind = _KINDS.get(each.text(6) or ("non-entity-token" if each.flag(4) else "entity"))
+    for record in segment.clients:
+        kind = _KINDS.get(record.client_type or ("non-entity-token" if record.non_entity else "entity"))
         if kind is not None:
-            used = float(each.number(7))
+            used = float(record.usage_time)
             used = used if month_of(used) == month_of(month) else month
-            yield Client(each.text(1), kind, each.text(2) or ROOT.id, each.text(5), float(each.number(3)), used)
+            namespace = record.namespace_id or ROOT.id
+            yield Client(record.client_id, kind, namespace, record.mount_accessor, float(record.timestamp), used)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
+from ...framework.protobuf import Empty
 from ..mounts.mounts import SINGLETONS
 from ..policy.policies import RESERVED
 from .old_namespace import OldNamespace
@@ -49,10 +50,10 @@ async def _identity(old: OldNamespace) -> AsyncIterator[Object]:
     identity, store = old.tenant.identity, old.tenant.store
     folder = next((f"logical/{mount.uuid}/packer/" for mount in old.mounts() if mount.point == "identity/"), "")
     for number in old.keys(f"{folder}buckets/"):
-        for id_, _ in old.packed(f"{folder}buckets/{number}"):
+        for id_, _ in old.packed(Empty, f"{folder}buckets/{number}"):
             yield "entities", f"identity/entity/id/{id_}", await identity.entities.get(store, id_) is not None
     for number in old.keys(f"{folder}group/buckets/"):
-        for id_, _ in old.packed(f"{folder}group/buckets/{number}"):
+        for id_, _ in old.packed(Empty, f"{folder}group/buckets/{number}"):
             yield "groups", f"identity/group/id/{id_}", await identity.groups.get(store, id_) is not None
 
 

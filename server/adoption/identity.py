@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from ...framework.errors import InvalidRequest
-from ...framework.protobuf import Message
 from ...framework.totp import ALGORITHMS, Totp
 from ...storage.store import Transaction
 from ..identity.base import given_policies
@@ -22,6 +22,7 @@ from ..identity.mfa.records import (
     TotpSettings,
 )
 from ..identity.records import Alias, Entity, Group
+from . import proto
 from .old_namespace import OldNamespace, groups
 
 
@@ -29,12 +30,12 @@ async def take_entities(old: OldNamespace, mount: str) -> None:
     """``mount`` is the folder of the old identity mount."""
     taken, place, folder = 0, "identity/entity", f"{mount}packer/"
     for number in old.keys(f"{folder}buckets/"):
-        apart = old.packed(f"{folder}local-aliases/buckets/{number}")
-        local = {id_: each.messages(1) for id_, each in apart}
-        for entities in groups(old.packed(f"{folder}buckets/{number}")):
+        apart = old.packed(proto.LocalAliases, f"{folder}local-aliases/buckets/{number}")
+        local = {id_: stored.aliases for id_, stored in apart}
+        for entities in groups(old.packed(proto.Entity, f"{folder}buckets/{number}")):
             async with old.changing() as txn:
                 for id_, given in entities:
-                    aliases = [_alias(each) for each in (*given.messages(1), *local.get(id_, ()))]
+                    aliases = [_alias(each) for each in (*given.aliases, *local.get(id_, ()))]
                     entity = await _distinct(old, txn, _entity(given), aliases)
                     old.tenant.identity.entities.save(txn, entity)
                     _take_factors(old, txn, given)
@@ -57,17 +58,16 @@ async def _distinct(old: OldNamespace, txn: Transaction, entity: Entity, aliases
     return entity
 
 
-def _take_factors(old: OldNamespace, txn: Transaction, given: Message) -> None:
+def _take_factors(old: OldNamespace, txn: Transaction, given: proto.Entity) -> None:
     """Take over the keys of authenticator apps, which are apart from their settings."""
-    id_ = given.text(2)
-    for factor in given.messages(10):
-        method = factor.text(1)
+    id_ = given.id
+    for method, secret in given.mfa_secrets.items():
         place = f"sys/mfa/totpkeys/{method}/{id_}"
         stored = old.json(place) or old.server.barrier.json(place)
         if stored is None:
             old.leave(f"identity/entity/id/{id_}", f"it has no key for the MFA method {method}")
         else:
-            totp = Totp(stored["key"], **_codes(factor.message(2).message(2)))
+            totp = Totp(stored["key"], **_codes(secret.totp_secret))
             old.tenant.identity.mfa.secrets(method).put(txn, id_, Secret(totp))
 
 
@@ -75,12 +75,12 @@ async def take_groups(old: OldNamespace, mount: str) -> None:
     folder, known, members = f"{mount}packer/group/buckets/", set[str](), defaultdict[str, list[str]](list)
     buckets = list(old.keys(folder))
     for number in buckets:
-        for id_, given in old.packed(folder + number):
+        for id_, given in old.packed(proto.Group, folder + number):
             known.add(id_)
-            for parent in given.texts(4):
+            for parent in given.parent_group_ids:
                 members[parent].append(id_)
     for number in buckets:
-        for id_, given in old.packed(folder + number):
+        for id_, given in old.packed(proto.Group, folder + number):
             group = _group(given)
             group = replace(
                 group,
@@ -91,7 +91,7 @@ async def take_groups(old: OldNamespace, mount: str) -> None:
                 other = await old.tenant.identity.groups.by_name(txn, group.name)
                 group = replace(group, name=_distinct_name(old, "group", group, other))
                 old.tenant.identity.groups.save(txn, group)
-            await _take_members(old, group, given.texts(5))
+            await _take_members(old, group, list(given.member_entity_ids))
     old.took("identity/group", len(known))
 
 
@@ -118,79 +118,121 @@ def _distinct_name(old: OldNamespace, kind: str, new: Entity | Group, other: Ent
     return f"{new.name}-{new.id}"
 
 
-def _entity(given: Message) -> Entity:
-    values = given.values(
-        Entity, id=2, name=3, creation_time=5, last_update_time=6, metadata=4, disabled=11, merged=7
-    )  # fmt: skip
-    return Entity(**values | given_policies(given.texts(8)))
+def _common_fields(stored: proto.Entity | proto.Alias | proto.Group) -> dict[str, Any]:
+    """Convert the fields that entities, aliases and groups have in common."""
+    return {
+        "id": stored.id,
+        "name": stored.name,
+        "creation_time": stored.creation_time.to_seconds(),
+        "last_update_time": stored.last_update_time.to_seconds(),
+        "metadata": stored.metadata,
+    }
 
 
-def _alias(given: Message) -> Alias:
-    values = given.values(
-        Alias, id=1, name=7, mount_accessor=4, creation_time=8, last_update_time=9, metadata=6, custom_metadata=12,
-        merged_from=10,
-    )  # fmt: skip
-    return Alias(**values)
+def _entity(stored: proto.Entity) -> Entity:
+    return Entity(
+        **_common_fields(stored) | given_policies(list(stored.policies)),
+        disabled=stored.disabled,
+        merged=tuple(stored.merged_entity_ids),
+    )
 
 
-def _group(given: Message) -> Group:
-    values = given.values(
-        Group, id=1, name=2, creation_time=7, last_update_time=8, type=12, metadata=6, parents=4, modify_index=9
-    )  # fmt: skip
-    alias = _alias(given.message(11)) if given.has(11) else None
-    return Group(**values | given_policies(given.texts(3)), alias=alias)
+def _alias(stored: proto.Alias) -> Alias:
+    return Alias(
+        **_common_fields(stored),
+        mount_accessor=stored.mount_accessor,
+        custom_metadata=stored.custom_metadata,
+        merged_from=tuple(stored.merged_from_canonical_ids),
+    )
+
+
+def _group(stored: proto.Group) -> Group:
+    return Group(
+        **_common_fields(stored) | given_policies(list(stored.policies)),
+        type=stored.type,
+        parents=tuple(stored.parent_group_ids),
+        modify_index=stored.modify_index,
+        alias=_alias(stored.alias) if stored.alias else None,
+    )
 
 
 async def take_mfa(old: OldNamespace) -> None:
     mfa = old.tenant.identity.mfa
 
-    async def take_method(txn: Transaction, id_: str, given: Message) -> None:
-        mfa.methods.put(txn, given.text(3), Method(given.text(3), given.text(2), _settings(given)))
+    async def take_method(txn: Transaction, id_: str, stored: proto.MfaConfig) -> None:
+        mfa.methods.put(txn, stored.id, Method(stored.id, stored.name, _settings(stored)))
 
-    async def take_enforcement(txn: Transaction, id_: str, given: Message) -> None:
-        rule = given.values(
-            Enforcement, id=8, name=1, mfa_method_ids=3, auth_method_accessors=4, auth_method_types=5,
-            identity_group_ids=6, identity_entity_ids=7,
-        )  # fmt: skip
-        mfa.enforcements.put(txn, rule["name"], Enforcement(**rule))
+    async def take_enforcement(txn: Transaction, id_: str, stored: proto.MfaEnforcementConfig) -> None:
+        enforcement = Enforcement(
+            id=stored.id,
+            name=stored.name,
+            mfa_method_ids=tuple(stored.mfa_method_ids),
+            auth_method_accessors=tuple(stored.auth_method_accessors),
+            auth_method_types=tuple(stored.auth_method_types),
+            identity_group_ids=tuple(stored.identity_group_ids),
+            identity_entity_ids=tuple(stored.identity_entity_ids),
+        )
+        mfa.enforcements.put(txn, stored.name, enforcement)
 
-    await old.take_each("sys/login-mfa/method/", "identity/mfa/method", take_method, read=old.message)
+    folder, path = "sys/login-mfa/method/", "identity/mfa/method"
+    await old.take_each(folder, path, take_method, read=partial(old.message, proto.MfaConfig))
     folder, path = "sys/login-mfa/enforcement/", "identity/mfa/login-enforcement"
-    await old.take_each(folder, path, take_enforcement, read=old.message)
+    await old.take_each(folder, path, take_enforcement, read=partial(old.message, proto.MfaEnforcementConfig))
 
 
-def _codes(given: Message) -> dict[str, Any]:
-    """How the codes of an authenticator app are computed, in the settings of a method and of a person."""
+def _codes(stored: proto.TotpConfig | proto.TotpSecret) -> dict[str, Any]:
+    """Convert the TOTP parameters of an MFA method, or of an entity's secret."""
     return {
-        "period": given.number(2),
-        "algorithm": ALGORITHMS[given.number(3)],
-        "digits": given.number(4),
-        "skew": given.number(5),
+        "period": stored.period,
+        "algorithm": ALGORITHMS[stored.algorithm],
+        "digits": stored.digits,
+        "skew": stored.skew,
     }
 
 
-def _settings(given: Message) -> Settings:
-    """Raises InvalidRequest."""
-    user: dict[str, Any] = {"username_format": given.text(5)}
-    match given.text(1):
+def _settings(method: proto.MfaConfig) -> Settings:
+    """Convert the settings of an MFA method. Raises InvalidRequest if its type is not supported."""
+    match method.type:
         case "totp":
-            of = given.message(6)
-            keys = of.values(TotpSettings, issuer=1, key_size=6, qr_size=7)
-            return TotpSettings(**keys, **_codes(of), max_validation_attempts=of.number(8) or 5)
+            totp = method.totp_config
+            return TotpSettings(
+                issuer=totp.issuer,
+                key_size=totp.key_size,
+                qr_size=totp.qr_size,
+                max_validation_attempts=totp.max_validation_attempts or 5,
+                **_codes(totp),
+            )
         case "okta":
-            of = given.message(7)
-            base_url = of.text(4) or ("okta.com" if of.flag(3) else "oktapreview.com")
-            production = None if of.text(4) else of.flag(3)
-            more = of.values(OktaSettings, org_name=1, api_token=2, primary_email=5)
-            return OktaSettings(base_url=base_url, production=production, **more, **user)
+            okta = method.okta_config
+            return OktaSettings(
+                org_name=okta.org_name,
+                api_token=okta.api_token,
+                base_url=okta.base_url or ("okta.com" if okta.production else "oktapreview.com"),
+                production=None if okta.base_url else okta.production,
+                primary_email=okta.primary_email,
+                username_format=method.username_format,
+            )
         case "duo":
-            numbers = {"integration_key": 1, "secret_key": 2, "api_hostname": 3, "push_info": 4, "use_passcode": 5}
-            return DuoSettings(**given.message(8).values(DuoSettings, **numbers), **user)
+            duo = method.duo_config
+            return DuoSettings(
+                integration_key=duo.integration_key,
+                secret_key=duo.secret_key,
+                api_hostname=duo.api_hostname,
+                push_info=duo.push_info,
+                use_passcode=duo.use_passcode,
+                username_format=method.username_format,
+            )
         case "pingid":
-            numbers = {
-                "use_base64_key": 1, "use_signature": 2, "token": 3, "idp_url": 4, "org_alias": 5, "admin_url": 6,
-                "authenticator_url": 7,
-            }  # fmt: skip
-            return PingIdSettings(**given.message(9).values(PingIdSettings, **numbers), **user)
+            pingid = method.pingid_config
+            return PingIdSettings(
+                use_base64_key=pingid.use_base64_key,
+                use_signature=pingid.use_signature,
+                token=pingid.token,
+                idp_url=pingid.idp_url,
+                org_alias=pingid.org_alias,
+                admin_url=pingid.admin_url,
+                authenticator_url=pingid.authenticator_url,
+                username_format=method.username_format,
+            )
         case other:
             raise InvalidRequest(f"there are no methods of type {other} here; logins that need it are refused")

@@ -13,9 +13,11 @@ from ...framework.records import dataclass
 from ...storage.store import Transaction
 from ..namespaces.tenant import Tenant
 from .old_server import OldData, OldServer
+from .proto import Bucket
 from .report import Report
 
 T = TypeVar("T")
+M = TypeVar("M", bound=Message)
 
 _GROUP = 500
 
@@ -53,13 +55,13 @@ class OldNamespace:
         """The value of an entry that is JSON; None if there is none."""
         return self.server.barrier.json(self.prefix + key)
 
-    def message(self, key: str) -> Message:
-        """The value of an entry that is a protocol buffer; empty if there is none."""
-        return Message(self.server.barrier.packed(self.prefix + key) or b"")
+    def message(self, message_class: type[M], key: str) -> M:
+        """Decode an entry that is a Protocol Buffers message. A missing entry gives an empty message."""
+        return message_class.decode(self.server.barrier.packed(self.prefix + key) or b"")
 
-    def packed(self, key: str) -> Iterator[tuple[str, Message]]:
-        """The ids and the objects that are packed in one entry of the old identity mount."""
-        return ((item.text(1), item.message(2).message(2)) for item in self.message(key).messages(2))
+    def packed(self, message_class: type[M], key: str) -> Iterator[tuple[str, M]]:
+        """Yield the IDs and the objects that are packed into one entry of the old identity mount."""
+        return ((item.id, message_class.decode(item.message.value)) for item in self.message(Bucket, key).items)
 
     @asynccontextmanager
     async def changing(self) -> AsyncIterator[Transaction]:

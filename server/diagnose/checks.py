@@ -130,7 +130,6 @@ def _plugins(found: Check, config: ServerConfig) -> None:
     registered = RegisteredPlugins(config)
     try:
         folder = registered.directory.folder()
-        _ = registered.programs
     except InvalidRequest as error:
         found.status, found.message = WARNING, str(error)
     else:

@@ -258,7 +258,7 @@ class Edge:
             request.protocol.has_no_limit = True
         return Incoming(
             id_, target.op, target.path, options.token, data, request.headers, options.wrap_ttl, address, certificates,
-            request.protocol.peername, options.namespace,
+            request.protocol.peername, options.namespace, connection=request.protocol,
         )  # fmt: skip
 
     async def _with_body(self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str) -> Incoming:

@@ -69,6 +69,11 @@ class Connection(RequestReceiver):
     def listener(self) -> ListenerConfig:
         return self._server.config
 
+    @property
+    def disconnected(self) -> bool:
+        """Whether the client has closed the connection. TCP does not distinguish that from closing only its half."""
+        return self.transport is None or self.half_closed
+
     # What the event loop calls
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

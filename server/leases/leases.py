@@ -8,12 +8,12 @@ have an entry at ``sys/lease/irrevocable/<id>``.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
-from ...framework import Lease, Request
+from ...framework import Lease, Request, Response
 from ...framework.clock import Clock
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.storage import ReadView, View
@@ -32,6 +32,14 @@ _log = logging.getLogger("caveau.server.leases")
 LEASE = "lease"
 """The kind of lease entries in the expiry index."""
 _ONE_USE = "Secret cannot be returned; token had one use left, so leased credentials were immediately revoked."
+
+
+class Renewal(NamedTuple):
+    """The result of renewing a lease: its new TTL in seconds, and the warnings and data for the client."""
+
+    ttl: int
+    warnings: list[str]
+    data: Mapping[str, Any] | None
 
 
 class Leases:
@@ -175,7 +183,7 @@ class Leases:
                        lease.id, mount.point, error)  # fmt: skip
         self._expiry.wake()
 
-    async def renew(self, id_: str, increment: int) -> tuple[LeaseEntry, Lifetime]:
+    async def renew(self, id_: str, increment: int) -> tuple[LeaseEntry, Renewal]:
         """Renew a lease for ``increment`` seconds from now (0: its original lifetime). Raises InvalidRequest."""
         found = await self.get(self._store, id_)
         if isinstance(found, TokenEntry):
@@ -185,7 +193,7 @@ class Leases:
         external = isinstance(found, LeaseEntry) and self.is_external(found)
         return await self._store.run(partial(self._renew, id_=id_, increment=increment), 1 if external else RERUNS)
 
-    async def _renew(self, txn: Transaction, id_: str, increment: int) -> tuple[LeaseEntry, Lifetime]:
+    async def _renew(self, txn: Transaction, id_: str, increment: int) -> tuple[LeaseEntry, Renewal]:
         entry, now = await self.get(txn, id_), self._clock.time()
         if not isinstance(entry, LeaseEntry):
             raise InvalidRequest("lease not found")
@@ -200,10 +208,12 @@ class Leases:
         life = self.lifetime(mount.point, lease, increment, entry.bound)
         if life.ttl <= 0:
             raise InvalidRequest("past the max TTL, cannot renew")
+        response = lease.renewal_response or Response()
+        renewal = Renewal(life.ttl, [*response.warnings, *life.warnings], response.data)
         end = now + life.ttl
         txn.on_commit(partial(self.changed, "renew", id_))
         return self.change(txn, entry, expire_time=end, due=end, ttl=lease.ttl, max_ttl=lease.max_ttl,
-                           last_renewal=now, renewable=lease.renewable, internal=lease.internal), life  # fmt: skip
+                           last_renewal=now, renewable=lease.renewable, internal=lease.internal), renewal  # fmt: skip
 
     # For issuing, renewing and revoking
 

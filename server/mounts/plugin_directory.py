@@ -8,7 +8,7 @@ from pathlib import Path
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ...plugins import Program
+from ...plugins import PluginSpec
 from .catalog import Listed
 
 _CHANGEABLE = stat.S_IWGRP | stat.S_IWOTH
@@ -24,11 +24,11 @@ class PluginDirectory:
     owner: int = 0
     permissions: int = 0
 
-    def program(self, listed: Listed, version: str) -> Program:
+    def program(self, listed: Listed, version: str) -> PluginSpec:
         """The program of a registered plugin. Raises InvalidRequest if it is missing, or may not be started."""
         found = listed.registration(version)
         path = str(self.find(found.command))
-        return Program(listed.name, listed.kind, path, found.sha256, found.args, found.environment, version)
+        return PluginSpec(listed.name, listed.kind, path, found.sha256, found.args, found.environment, version)
 
     def find(self, command: str) -> Path:
         """The file of a command. It must be in the directory itself, wherever links lead. Raises InvalidRequest."""

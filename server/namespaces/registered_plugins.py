@@ -13,7 +13,7 @@ from ...framework.hosted import HostedEngine
 from ...framework.leases import renew, revoke
 from ...framework.routes import Route
 from ...framework.storage import ReadView, View
-from ...plugins import Kind, Program
+from ...plugins import Kind, PluginSpec
 from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount, MountEntry
 from ..mounts.plugin_directory import PluginDirectory
@@ -21,7 +21,7 @@ from ..mounts.plugin_versions import normalized
 from ..runtime.protection import hide_memory
 
 if TYPE_CHECKING:
-    from ...plugins.guest import Programs
+    from ...plugins.process import ProcessPool
     from ..config import ServerConfig
 
 _log = logging.getLogger("caveau.server.node")
@@ -38,20 +38,20 @@ class RegisteredPlugins:
             config.plugin_file_permissions,
         )
         self._config = config
-        self._programs: Programs | None = None
+        self._programs: ProcessPool | None = None
         if config.plugin_directory:
             hide_memory()  # programs run as the same user
 
     @property
-    def programs(self) -> Programs:
-        """The programs that run. This imports modules the first time. Raises InvalidRequest if a package is missing."""
+    def programs(self) -> ProcessPool:
+        """The running plugin processes. The first use imports the plugin host, which blocks."""
         if self._programs is None:
-            try:
-                from ...plugins import engine  # noqa: F401  # most servers have no such plugins
-                from ...plugins.guest import Programs
-            except ImportError as error:
-                raise InvalidRequest(f"plugins need more packages: pip install 'caveau[plugins]' ({error})") from error
-            self._programs = Programs()
+            import google.protobuf.message_factory  # noqa: F401
+
+            from ...plugins import engine  # noqa: F401
+            from ...plugins.process import ProcessPool
+
+            self._programs = ProcessPool()
         return self._programs
 
     async def close(self) -> None:
@@ -92,7 +92,7 @@ class RegisteredPlugins:
 
     async def database(
         self, view: ReadView, namespace: str, name: str, version: str, *, new: bool
-    ) -> tuple[Program, Programs, str] | None:
+    ) -> tuple[PluginSpec, ProcessPool, str] | None:
         """The program that manages databases, those that run, and why ``namespace`` may not use it ("" if it may). None
         if no program is registered with this name.
 
@@ -107,7 +107,7 @@ class RegisteredPlugins:
         chosen = listed.choose("" if listed.pinned is not None else normalized(version))
         return None if own is not None and not chosen else (*await self._found(listed, chosen), denial)
 
-    async def _found(self, listed: catalog.Listed, version: str) -> tuple[Program, Programs]:
+    async def _found(self, listed: catalog.Listed, version: str) -> tuple[PluginSpec, ProcessPool]:
         return await asyncio.to_thread(lambda: (self.directory.program(listed, version), self.programs))
 
 

@@ -25,6 +25,11 @@ T = TypeVar("T")
 AfterCommit = Callable[[], Awaitable[object]]
 
 
+class ClientConnection(Protocol):
+    @property
+    def disconnected(self) -> bool: ...
+
+
 class AuditRecord(Protocol):
     """Collects what the audit log needs to know about a request, see ``audit/record.py``."""
 
@@ -94,6 +99,7 @@ class Incoming:
     within: Within | None = None  # if another request has made this one
     outcome: Outcome = field(default_factory=Outcome)
     original_path: str = ""  # as the client spelled it, if that is not canonical
+    connection: ClientConnection | None = None  # if the request arrived over HTTP
 
     @property
     def requested_path(self) -> str:
@@ -133,6 +139,10 @@ class CoreRequest(Request):
         # A token that is not valid here may be valid in another namespace or from another address. A wrapped response
         # goes to the client that unwraps it, which may send a token.
         return not (self.incoming.token or self.incoming.wrap_ttl)
+
+    @property
+    def client_disconnected(self) -> bool:
+        return self.incoming.connection is not None and self.incoming.connection.disconnected
 
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` when the request is committed, if it writes."""

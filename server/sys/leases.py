@@ -87,8 +87,14 @@ class LeaseRoutes(SystemRoutes):
     @measured("expire.renew")
     async def renew_lease(self, req: CoreRequest, p: RenewParams) -> Response:
         """Renew a lease."""
-        entry, life = await req.tenant.leases.renew(await _stored_id(req, p.id()), p.increment)
-        return Response(lease_id=entry.id, renewable=entry.renewable, lease_duration=life.ttl, warnings=life.warnings)
+        entry, renewal = await req.tenant.leases.renew(await _stored_id(req, p.id()), p.increment)
+        return Response(
+            data=renewal.data,
+            lease_id=entry.id,
+            renewable=entry.renewable,
+            lease_duration=renewal.ttl,
+            warnings=renewal.warnings,
+        )
 
     @update("leases/revoke[/{url_lease_id:some}]", "revoke[/{url_lease_id:some}]", writes=False, in_namespaces=True)
     async def revoke_lease(self, req: CoreRequest, p: RevokeParams) -> Response | None:

@@ -76,10 +76,10 @@ async def recognized(
         listed = catalog.Listed(tried, name, {version: registration})
         program = await asyncio.to_thread(registered.directory.program, listed, version)
         await asyncio.to_thread(lambda: registered.programs)
-        from ...plugins.reported import reported
+        from ...plugins.probe import probe
 
         try:
-            found = await reported(program)
+            found = await probe(program)
         except CaveauError as error:
             problem = error
             continue

@@ -8,13 +8,13 @@ of each namespace. They are not needed for anything else.
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import orjson
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ...framework.protobuf import Message
+from ...framework.protobuf import Message, field
 from ...framework.storage import ReadView
 from .entry import TokenEntry
 
@@ -28,6 +28,34 @@ _OIDC = "oidc/provider/"
 _HEAD, _NONCE = 5, 12  # bytes: the term of the key and a version; a nonce
 
 
+class _SignedToken(Message):
+    """The content of a server-side consistent token (``hvs.``). ``token`` is a serialized ``_Token``."""
+
+    token: bytes = field(3)
+
+
+class _Token(Message):
+    random: str = field(1)  # the token's ID
+
+
+class _BatchToken(Message):
+    """The plaintext of a batch token: ``TokenEntry`` in Vault's SDK."""
+
+    parent: str = field(3)
+    policies: Sequence[str] = field(4)
+    path: str = field(5)
+    meta: Mapping[str, str] = field(6)
+    display_name: str = field(7)
+    creation_time: int = field(9)  # seconds since the epoch
+    ttl: int = field(10)  # nanoseconds
+    role: str = field(12)
+    entity_id: str = field(14)
+    bound_cidrs: Sequence[str] = field(15)
+    namespace_id: str = field(16)
+    internal_meta: Mapping[str, str] = field(19)
+    no_identity_policies: bool = field(21)
+
+
 def id_in(text: str) -> str:
     """The id of a token, given a text that is longer than `LONGEST_ID`: one with the signature of a Vault server, or a
     JSON web token with a wrapping token. Other texts are ids themselves.
@@ -36,7 +64,7 @@ def id_in(text: str) -> str:
     """
     try:
         if text.startswith("hvs."):
-            return Message(Message(decoded(text[4:])).raw(3)).text(1) or text
+            return _Token.decode(_SignedToken.decode(decoded(text[4:])).token).random or text
         if text.startswith("eyJ") and text.count(".") == 2:
             claims = orjson.loads(decoded(text.split(".")[1]))
             return str(claims.get("jti") or text)
@@ -77,27 +105,27 @@ async def open_batch(
 
 
 def _entry(plain: bytes, namespace: str, hash_: Callable[[str], str]) -> TokenEntry | None:
-    token = Message(plain)
-    if token.text(16) not in ((namespace,) if namespace else ("", "root")):
+    token = _BatchToken.decode(plain)
+    if token.namespace_id not in ((namespace,) if namespace else ("", "root")):
         return None
-    policies, meta, entity_id, parent = tuple(token.texts(4)), token.pairs(6), token.text(14), token.text(3)
-    if token.flag(21):  # the token does not have the policies of its entity
-        if not token.text(5).startswith(_OIDC):
+    policies, meta, entity_id, parent = tuple(token.policies), token.meta, token.entity_id, token.parent
+    if token.no_identity_policies:
+        if not token.path.startswith(_OIDC):
             return None
-        policies, meta, entity_id = (), meta | token.pairs(19) | {"entity_id": entity_id}, ""
-    created, ttl = float(token.number(9)), token.number(10) // _NANOSECONDS
+        policies, meta, entity_id = (), {**meta, **token.internal_meta, "entity_id": entity_id}, ""
+    created, ttl = float(token.creation_time), token.ttl // _NANOSECONDS
     return TokenEntry(
         namespace=namespace,
-        path=token.text(5),
+        path=token.path,
         policies=policies,
         creation_time=created,
         creation_ttl=ttl,
         expire_time=created + ttl if ttl else 0.0,
         type="batch",
         parent=hash_(parent) if parent else "",
-        display_name=token.text(7),
+        display_name=token.display_name,
         meta=meta,
-        bound_cidrs=tuple(token.texts(15)),
-        role=token.text(12),
+        bound_cidrs=tuple(token.bound_cidrs),
+        role=token.role,
         entity_id=entity_id,
     )

@@ -12,9 +12,9 @@ from typing import Any
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ...framework.protobuf import Message
 from ..shamir import combine
 from .copy import Copy
+from .proto import BlobInfo
 from .snappy import decompressed
 
 _HEAD = struct.Struct(">IB")  # term, version
@@ -38,8 +38,8 @@ def root_key(copy: Copy, key: bytes, prefix: str = "") -> bytes:
     wrapped = copy.get(prefix + _WRAPPED)
     if wrapped is None:  # Vault before 1.3
         return key
-    blob = Message(wrapped)
-    sealed = blob.raw(2) + blob.raw(1)
+    blob = BlobInfo.decode(wrapped)
+    sealed = blob.iv + blob.ciphertext
     try:
         (found,) = json.loads(AESGCM(key).decrypt(sealed[:_NONCE], sealed[_NONCE:], None))
     except (InvalidTag, ValueError):

@@ -9,8 +9,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ...framework.errors import StoreError
-from ...framework.protobuf import Message
 from ..seals import WrongSealKey
+from .proto import BlobInfo, MultiWrapValue
 
 _SEVERAL = b"multiwrapvalue:1"  # then 4 bytes of length
 _NONCE = 12
@@ -29,7 +29,7 @@ class OpensOldData(Protocol):
 async def unsealed(value: bytes, seals: Sequence[OpensOldData]) -> bytes:
     """Decrypt a value with the first seal that can. Raises StoreError."""
     several = value.startswith(_SEVERAL)
-    blobs = Message(value[len(_SEVERAL) + 4 :]).messages(2) if several else [Message(value)]
+    blobs = MultiWrapValue.decode(value[len(_SEVERAL) + 4 :]).slots if several else [BlobInfo.decode(value)]
     failures = list[StoreError]()
     for seal in seals:
         for blob in blobs:
@@ -40,11 +40,11 @@ async def unsealed(value: bytes, seals: Sequence[OpensOldData]) -> bytes:
     raise next((each for each in failures if not isinstance(each, WrongSealKey)), failures[0])
 
 
-async def _opened(seal: OpensOldData, blob: Message) -> bytes:
-    sealed, key = blob.raw(2) + blob.raw(1), blob.message(5)
-    if not key.has(5):
-        return await seal.unwrap_old(key.text(3), sealed)
-    data_key = await seal.unwrap_old(key.text(3), key.raw(5))
+async def _opened(seal: OpensOldData, blob: BlobInfo) -> bytes:
+    sealed, key = blob.iv + blob.ciphertext, blob.key_info
+    if key.wrapped_key is None:
+        return await seal.unwrap_old(key.key_id, sealed)
+    data_key = await seal.unwrap_old(key.key_id, key.wrapped_key)
     try:
         return AESGCM(data_key).decrypt(sealed[:_NONCE], sealed[_NONCE:], None)
     except (InvalidTag, ValueError):

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import msgpack
 
-from ...framework.protobuf import Message
 from .bbolt import Bolt
+from .proto import ConfigurationValue
 
 _YEAR_1 = 62_135_596_800  # seconds from there to the epoch
 
@@ -39,7 +39,7 @@ def nodes(path: Path) -> int:
         found = next((raw for key, raw in database.items(b"config") if key == b"latest_config"), b"")
     finally:
         database.close()
-    return len(Message(found).messages(2))
+    return len(ConfigurationValue.decode(found).servers)
 
 
 def newest(folder: Path) -> float:

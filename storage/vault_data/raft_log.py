@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 import msgpack
 
-from ...framework.protobuf import Message
 from .bbolt import Bolt
 from .copy import Copy
+from .proto import ChunkInfo, IndexValue, LogData, LogOperation
 from .unreadable import Unreadable
 
 _COMMAND = 0  # the type of log entries that change data
@@ -42,7 +42,8 @@ def _applied(path: Path) -> int:
     """The index of the last log entry in ``vault.db``."""
     database = Bolt(path)
     try:
-        return next((Message(raw).number(2) for key, raw in database.items(b"config") if key == b"latest_indexes"), 0)
+        indexes = next((raw for key, raw in database.items(b"config") if key == b"latest_indexes"), b"")
+        return IndexValue.decode(indexes).index
     finally:
         database.close()
 
@@ -73,15 +74,15 @@ class _Replay:
             command = self._command(msgpack.unpackb(raw, raw=True, strict_map_key=False))
             if command is None:
                 continue
-            operations = Message(command).messages(1)
+            operations = LogData.decode(command).operations
             if index > self._applied:
                 replayed += 1
                 if not self._is_valid(operations, index):
                     continue
                 self._apply(operations)
-            for each in operations:
-                if each.number(1) in (_PUT, _DELETE):
-                    self._written[each.text(3)] = index
+            for operation in operations:
+                if operation.op_type in (_PUT, _DELETE):
+                    self._written[operation.key] = index
         return replayed  # a command whose last part is missing was never confirmed to anyone
 
     def _command(self, entry: dict[bytes, object]) -> bytes | None:
@@ -91,28 +92,28 @@ class _Replay:
             return None
         if not isinstance(extensions, bytes) or not extensions:
             return data
-        chunk = Message(extensions)
-        parts = self._parts.setdefault(chunk.number(1), {})
-        parts[chunk.number(2)] = data
-        if len(parts) < chunk.number(3):
+        chunk = ChunkInfo.decode(extensions)
+        parts = self._parts.setdefault(chunk.op_num, {})
+        parts[chunk.sequence_num] = data
+        if len(parts) < chunk.num_chunks:
             return None
-        return b"".join(part for _, part in sorted(self._parts.pop(chunk.number(1)).items()))
+        return b"".join(part for _, part in sorted(self._parts.pop(chunk.op_num).items()))
 
-    def _apply(self, operations: Iterable[Message]) -> None:
-        for each in operations:
-            if each.number(1) == _PUT:
-                self._copy.put(each.text(3), each.raw(4))
-            elif each.number(1) == _DELETE:
-                self._copy.delete(each.text(3))
+    def _apply(self, operations: Iterable[LogOperation]) -> None:
+        for operation in operations:
+            if operation.op_type == _PUT:
+                self._copy.put(operation.key, operation.value)
+            elif operation.op_type == _DELETE:
+                self._copy.delete(operation.key)
 
-    def _is_valid(self, operations: list[Message], index: int) -> bool:
+    def _is_valid(self, operations: Sequence[LogOperation], index: int) -> bool:
         """Whether nothing that a transaction has read was changed since it began. Otherwise it has failed."""
-        if operations and operations[0].number(1) == _BEGIN:
-            index = int(json.loads(operations[0].raw(4))["i"])
+        if operations and operations[0].op_type == _BEGIN:
+            index = int(json.loads(operations[0].value)["i"])
         return all(self._is_unchanged(each, index) for each in operations)
 
-    def _is_unchanged(self, check: Message, since: int) -> bool:
-        kind, key = check.number(1), check.text(3)
+    def _is_unchanged(self, check: LogOperation, since: int) -> bool:
+        kind, key = check.op_type, check.key
         if kind == _CHECK_VALUE:
             if self._written.get(key, 0) <= since:
                 return True
@@ -125,8 +126,8 @@ class _Replay:
             found = "\n".join(self._names(prefix, query["a"], query["l"])).encode(errors="surrogateescape")
         else:
             return True
-        digest = hashlib.sha384(b"{" + check.raw(3) + b"}" + found).digest()
-        return check.raw(4) == b"\1" + digest
+        digest = hashlib.sha384(b"{" + key.encode(errors="surrogateescape") + b"}" + found).digest()
+        return check.value == b"\1" + digest
 
     def _names(self, prefix: str, after: str, limit: int) -> Iterator[str]:
         names = [name for name in self._copy.names(prefix) if not after or name > after]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...framework.protobuf import varint
+from ...framework.varint import decode_varint
 
 _COMPRESSED, _PLAIN = 0, 1
 
@@ -24,7 +24,7 @@ def decompressed(raw: bytes) -> bytes:
 
 
 def _block(raw: bytes) -> bytes:
-    size, at = varint(raw, 0)
+    size, at = decode_varint(raw, 0)
     found = bytearray()
     while at < len(raw):
         tag = raw[at]

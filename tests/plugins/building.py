@@ -1,4 +1,4 @@
-"""Builds the plugin for the tests, which is written in Go with Vault's SDK."""
+"""Builds the test plugins, which are written in Go with Vault's SDK."""
 
 from __future__ import annotations
 
@@ -12,38 +12,37 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.plugins import Kind, Program
+from caveau.plugins import Kind, PluginSpec
 
-_SOURCE = Path(__file__).with_name("program")
-_BUILT = Path(caveau.__file__).parent / ".venv" / "plugins"
+_BUILD_DIRECTORY = Path(caveau.__file__).parent / ".venv" / "plugins"
 
 
 @functools.cache
-def built() -> tuple[Path, str]:
-    """The program and its SHA-256. It is built again when its source changes."""
-    source = b"".join(file.read_bytes() for file in sorted(_SOURCE.iterdir()))
-    program = _BUILT / hashlib.sha256(source).hexdigest()[:16]
-    _BUILT.mkdir(parents=True, exist_ok=True)
-    with open(_BUILT / "lock", "w") as lock:  # several processes share the tests
+def build(source_name: str) -> tuple[str, str]:
+    """Build the Go module in this subdirectory if its source has changed. Return the binary's path and SHA-256."""
+    source = Path(__file__).with_name(source_name)
+    source_hash = hashlib.sha256(b"".join(file.read_bytes() for file in sorted(source.iterdir())))
+    binary = _BUILD_DIRECTORY / source_hash.hexdigest()[:16]
+    _BUILD_DIRECTORY.mkdir(parents=True, exist_ok=True)
+    with open(_BUILD_DIRECTORY / "lock", "w") as lock:  # the tests run in several processes
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not program.exists():
+        if not binary.exists():
             if shutil.which("go") is None:
                 pytest.skip("go is not installed")
-            new = program.with_suffix(".new")
-            subprocess.run(["go", "build", "-ldflags=-s -w", "-o", new, "."], cwd=_SOURCE, check=True, timeout=600)
-            new.rename(program)
-    return program, hashlib.sha256(program.read_bytes()).hexdigest()
+            partial = binary.with_suffix(".new")
+            subprocess.run(["go", "build", "-ldflags=-s -w", "-o", partial, "."], cwd=source, check=True, timeout=600)
+            partial.rename(binary)
+    return str(binary), hashlib.sha256(binary.read_bytes()).hexdigest()
 
 
-def install(folder: Path, *packages: str) -> None:
-    """Build programs of others, such as ``example.com/module/cmd/name@v1.0.0``, which takes a minute."""
+def install(directory: Path, *packages: str) -> None:
+    """Build third-party binaries, such as ``example.com/module/cmd/name@v1.0.0``. This takes a minute."""
     if shutil.which("go") is None:
         pytest.skip("go is not installed")
     for package in packages:
-        subprocess.run(["go", "install", package], env=os.environ | {"GOBIN": str(folder)}, check=True, timeout=600)
+        subprocess.run(["go", "install", package], env=os.environ | {"GOBIN": str(directory)}, check=True, timeout=600)
 
 
-def rooms(kind: Kind = "secret", *environment: str) -> Program:
-    """The program as it would be registered."""
-    path, checksum = built()
-    return Program("rooms", kind, str(path), checksum, args=(kind,), environment=environment)
+def rooms(kind: Kind = "secret", *environment: str) -> PluginSpec:
+    """Return the specification of the main test plugin, which hands out keys for rooms."""
+    return PluginSpec("rooms", kind, *build("program"), args=(kind,), environment=environment)

@@ -7,8 +7,8 @@ import contextlib
 import pytest
 import pytest_asyncio
 from caveau.framework.errors import CaveauError, PermissionDenied, StoreError
-from caveau.plugins.engine import engine
-from caveau.plugins.guest import Programs
+from caveau.plugins.engine import engine_factory
+from caveau.plugins.process import ProcessPool
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.namespaces.mount_system import MountSystem
 from caveau.tests.plugins.building import rooms
@@ -18,15 +18,15 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 @pytest.fixture(scope="module")
-def programs():
+def specs():
     return {"rooms": rooms(), "guests": rooms("auth")}
 
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
-async def server(programs):
+async def server(specs):
     server = await Server().start()
-    running = Programs()
-    server.core.own_engines |= {name: engine(program, running) for name, program in programs.items()}
+    pool = ProcessPool()
+    server.core.own_engines |= {name: engine_factory(spec, pool) for name, spec in specs.items()}
     entry = MountEntry.new("rooms/", "rooms").tuned(
         passthrough_request_headers=("Authorization", "X-Vault-Token", "X-Other"),
         allowed_response_headers=("Location",),

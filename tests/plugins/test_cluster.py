@@ -1,4 +1,4 @@
-"""The program of a plugin runs on the active node of a cluster, wherever requests arrive."""
+"""A plugin runs only on the active node of a cluster, whichever node receives the request."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from caveau.plugins.engine import engine
-from caveau.plugins.guest import Programs
+from caveau.plugins.engine import engine_factory
+from caveau.plugins.process import ProcessPool
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.mounts.plugin_directory import PluginDirectory
 from caveau.tests.plugins.building import rooms
@@ -16,16 +16,17 @@ from caveau.tests.server.harness import enable
 
 
 @pytest.fixture(scope="module")
-def program():
+def spec():
     return rooms()
 
 
-async def test_the_program_moves_with_the_leadership(program):
+async def test_the_plugin_moves_to_the_new_active_node(spec, monkeypatch):
+    monkeypatch.setattr("caveau.plugins.engine._UNSEAL_WAIT_SECONDS", 60.0)  # for a busy machine
     async with cluster(2) as nodes:
-        running = []
+        pools = []
         for node in nodes.nodes:
-            running.append(Programs())
-            node.core.own_engines["rooms"] = engine(program, running[-1])
+            pools.append(ProcessPool())
+            node.core.own_engines["rooms"] = engine_factory(spec, pools[-1])
         first = nodes.nodes[0]
         await enable(first.tenant, MountEntry.new("rooms/", "rooms"))
         for node in nodes.nodes:
@@ -33,20 +34,20 @@ async def test_the_program_moves_with_the_leadership(program):
             assert (await node.ask("GET", "rooms/room/attic")).json["data"]["floor"] == 3
             assert (await node.ask("GET", "rooms/open/door", token="")).status == 200
             assert "Manage the rooms" in (await node.ask("GET", "rooms/room/attic?help=1")).json["help"]
-        assert [len(programs._all) for programs in running] == [1, 0]
+        assert [len(pool) for pool in pools] == [1, 0]
         nodes.lead(1)
         await nodes.settled()
         assert (await first.ask("GET", "rooms/room/attic")).json["data"]["floor"] == 3
-        assert [len(programs._all) for programs in running] == [0, 1]
+        assert [len(pool) for pool in pools] == [0, 1]
 
 
-async def test_only_the_active_node_needs_a_registered_program(program, tmp_path):
-    await asyncio.to_thread((tmp_path / "rooms").hardlink_to, program.path)
+async def test_only_the_active_node_needs_the_binary(spec, tmp_path):
+    await asyncio.to_thread((tmp_path / "rooms").hardlink_to, spec.path)
     async with cluster(2, plugin_directory=str(tmp_path)) as nodes:
         first, second = nodes.nodes
         second.core.config = replace(second.core.config, plugin_directory="")
         second.core.namespaces.plugins.directory = PluginDirectory()  # until it is active
-        data = {"command": "rooms", "sha256": program.sha256}
+        data = {"command": "rooms", "sha256": spec.sha256}
         assert (await second.ask("POST", "sys/plugins/catalog/secret/rooms", data)).status == 204
         assert (await second.ask("POST", "sys/mounts/rooms", {"type": "rooms"})).status == 204
         await nodes.settled()

@@ -12,9 +12,9 @@ import socket
 import subprocess
 
 import pytest
-from caveau.plugins import Program
-from caveau.plugins.engine import engine
-from caveau.plugins.guest import Programs
+from caveau.plugins import PluginSpec
+from caveau.plugins.engine import engine_factory
+from caveau.plugins.process import ProcessPool
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.auth.directory import GROUPS, PEOPLE, READER, READER_PASSWORD, directory
 from caveau.tests.peers import free_port
@@ -22,7 +22,7 @@ from caveau.tests.plugins.building import install
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.server.overhttp import serving
 
-pytestmark = pytest.mark.long  # to build the plugin takes a minute
+pytestmark = pytest.mark.long  # building the plugin takes a minute
 
 MODULE = "github.com/hashicorp/vault-plugin-auth-kerberos/cmd"
 REALM = "HOUSE.EXAMPLE"
@@ -48,17 +48,17 @@ CONFIG = """
 
 
 @pytest.fixture(scope="module")
-def programs(tmp_path_factory):
-    """The folder with the plugin and its client."""
-    folder = tmp_path_factory.mktemp("programs")
-    install(folder, *(f"{MODULE}/{name}@v0.17.1" for name in ("vault-plugin-auth-kerberos", "login-kerb")))
-    return folder
+def binaries(tmp_path_factory):
+    """Build the plugin and its client, and return their directory."""
+    bin_directory = tmp_path_factory.mktemp("binaries")
+    install(bin_directory, *(f"{MODULE}/{name}@v0.17.1" for name in ("vault-plugin-auth-kerberos", "login-kerb")))
+    return bin_directory
 
 
 @pytest.fixture
 def kerberos(tmp_path):
-    """A realm with the user ``ann`` and the service ``HTTP/localhost``. Yields the folder with its configuration and
-    their keys."""
+    """Run a realm with the user ``ann`` and the service ``HTTP/localhost``. Yield the directory with its configuration
+    and their keytabs."""
     if shutil.which("krb5kdc") is None:
         pytest.skip("krb5kdc is not installed")
     config, port = tmp_path / "krb5.conf", free_port()
@@ -77,15 +77,15 @@ def kerberos(tmp_path):
 
 
 @pytest.fixture
-def people(tmp_path_factory):
-    with directory(tmp_path_factory.mktemp("directory")) as made:
-        yield made
+def ldap(tmp_path_factory):
+    with directory(tmp_path_factory.mktemp("directory")) as ldap_server:
+        yield ldap_server
 
 
 @pytest.fixture
-def program(programs):
-    path = programs / "vault-plugin-auth-kerberos"
-    return Program("kerberos", "auth", str(path), hashlib.sha256(path.read_bytes()).hexdigest())
+def spec(binaries):
+    path = binaries / "vault-plugin-auth-kerberos"
+    return PluginSpec("kerberos", "auth", str(path), hashlib.sha256(path.read_bytes()).hexdigest())
 
 
 @pytest.fixture
@@ -93,30 +93,30 @@ def keytab(kerberos):
     return base64.b64encode((kerberos / "service").read_bytes()).decode()
 
 
-async def test_a_user_logs_in_with_a_ticket(program, programs, kerberos, keytab, people):
+async def test_a_user_logs_in_with_a_ticket(spec, binaries, kerberos, keytab, ldap):
     server = await Server().start()
-    server.core.own_engines["kerberos"] = engine(program, Programs())
+    server.core.own_engines["kerberos"] = engine_factory(spec, ProcessPool())
     entry = MountEntry.new("kerberos/", "kerberos", "auth")
     entry = entry.tuned(passthrough_request_headers=("Authorization",), allowed_response_headers=("www-authenticate",))
     await enable(server.tenant, entry)
     service = {"keytab": keytab, "service_account": "HTTP/localhost"}
     await server.call("update", "auth/kerberos/config", service)
     groups = {
-        "url": people.url, "binddn": READER, "bindpass": READER_PASSWORD, "userdn": PEOPLE, "userattr": "uid",
+        "url": ldap.url, "binddn": READER, "bindpass": READER_PASSWORD, "userdn": PEOPLE, "userattr": "uid",
         "groupdn": GROUPS,
     }  # fmt: skip
     await server.call("update", "auth/kerberos/config/ldap", groups)
     await server.call("update", "auth/kerberos/groups/Dev", {"policies": "developer"})
     async with serving(server) as client:
-        refused = await client.ask("GET", "/v1/auth/kerberos/login", token="")
-        assert (refused.status, refused.headers["www-authenticate"]) == (401, "Negotiate")
+        challenge = await client.ask("GET", "/v1/auth/kerberos/login", token="")
+        assert (challenge.status, challenge.headers["www-authenticate"]) == (401, "Negotiate")
         process = await asyncio.create_subprocess_exec(
-            programs / "login-kerb", "-username=ann", "-service=HTTP/localhost", f"-realm={REALM}",
+            binaries / "login-kerb", "-username=ann", "-service=HTTP/localhost", f"-realm={REALM}",
             f"-keytab_path={kerberos}/user", f"-krb5conf_path={kerberos}/krb5.conf", f"-vault_addr=http://{client.listener.address}",
             stdout=asyncio.subprocess.PIPE,
         )  # fmt: skip
         output, _ = await process.communicate()
-    found = await server.lookup(output.decode().split()[-1])
-    assert found["policies"] == ("default", "developer")
-    assert found["meta"] == {"domain": REALM, "user": "ann"}
+    token = await server.lookup(output.decode().split()[-1])
+    assert token["policies"] == ("default", "developer")
+    assert token["meta"] == {"domain": REALM, "user": "ann"}
     await server.seal()

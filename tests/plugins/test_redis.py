@@ -11,7 +11,7 @@ from caveau.tests.databases import redis_server
 from caveau.tests.plugins.building import install
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.long  # to build the plugin takes a minute
+pytestmark = pytest.mark.long  # building the plugin takes a minute
 
 NAME = "vault-plugin-database-redis"
 
@@ -24,8 +24,8 @@ def registration(tmp_path):
 
 @pytest.fixture
 def database():
-    with redis_server() as found:
-        yield found.settings
+    with redis_server() as running:
+        yield running.settings
 
 
 async def test_users_of_redis(registration, tmp_path, database):
@@ -34,7 +34,7 @@ async def test_users_of_redis(registration, tmp_path, database):
     async def call(op, path, **data):
         return await server.call(op, f"database/{path}", data)
 
-    def ask(user, *command):
+    def execute(user, *command):
         with redis.Redis(port=database["port"], username=user["username"], password=user["password"]) as client:
             return client.execute_command(*command)
 
@@ -43,12 +43,12 @@ async def test_users_of_redis(registration, tmp_path, database):
     await call("update", "roles/app", db_name="cache", creation_statements='["~shop:*", "+@read"]')
     await call("update", "rotate-root/cache")
     user = (await call("read", "creds/app")).data
-    assert await asyncio.to_thread(ask, user, "GET", "shop:1") is None
+    assert await asyncio.to_thread(execute, user, "GET", "shop:1") is None
     await call("update", "static-roles/web", db_name="cache", username=user["username"], rotation_period="1h")
     await call("update", "rotate-role/web")
-    shown = (await call("read", "static-creds/web")).data
-    assert await asyncio.to_thread(ask, shown, "GET", "shop:1") is None
+    static_user = (await call("read", "static-creds/web")).data
+    assert await asyncio.to_thread(execute, static_user, "GET", "shop:1") is None
     await server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
     with pytest.raises(redis.AuthenticationError):
-        await asyncio.to_thread(ask, shown, "GET", "shop:1")
+        await asyncio.to_thread(execute, static_user, "GET", "shop:1")
     await server.seal()

@@ -1,4 +1,4 @@
-"""gRPC over HTTP/2 between two connections of our own, and with others that break the rules."""
+"""gRPC over HTTP/2, between two of our connections in memory, and with peers that violate the protocol."""
 
 from __future__ import annotations
 
@@ -6,32 +6,41 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.protobuf import Message, written
-from caveau.plugins import rpc
-from caveau.plugins.http2 import Connection, frame
-from caveau.plugins.rpc import CallFailed, Service, call
+from caveau.framework.protobuf import Message, field
+from caveau.plugins import http2, rpc
+from caveau.plugins.http2 import Connection
+from caveau.plugins.proto import Method
+from caveau.plugins.proto.struct import Struct
+from caveau.plugins.rpc import RpcError, Service, Status, call
 from hypothesis import given
 from hypothesis import strategies as st
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+SETTINGS, GOAWAY = 4, 7
+
+
+class Payload(Message):
+    data: bytes = field(1)
+    length: int = field(2)
+
+
+METHOD = Method("/test/Method", Payload, Payload)
 
 
 class Pipe:
-    """One direction of a connection in memory, which delivers data in parts of ``size`` bytes."""
+    """One direction of a connection in memory, which delivers data in chunks of ``chunk_size`` bytes."""
 
-    def __init__(self, size: int) -> None:
-        self.size = size
-        self.other: Connection
-        self.sender: Connection
+    def __init__(self, sender: Connection, receiver: Connection, chunk_size: int = 1 << 16) -> None:
+        self.sender, self.receiver, self.chunk_size = sender, receiver, chunk_size
         self.closed = False
 
     def write(self, data: bytes) -> None:
-        for at in range(0, len(data), self.size):
-            asyncio.get_running_loop().call_soon(self._deliver, data[at : at + self.size])
+        for offset in range(0, len(data), self.chunk_size):
+            asyncio.get_running_loop().call_soon(self._deliver, data[offset : offset + self.chunk_size])
 
     def _deliver(self, data: bytes) -> None:
         if not self.closed:
-            self.other.data_received(data)
+            self.receiver.data_received(data)
 
     def is_closing(self) -> bool:
         return self.closed
@@ -42,87 +51,139 @@ class Pipe:
             asyncio.get_running_loop().call_soon(self.sender.connection_lost, None)
 
 
-def connected(service: Service, size: int = 1 << 16) -> Connection:
-    """A client of ``service``."""
-    client, server = Connection(), service.connect()
-    for sender, other in ((client, server), (server, client)):
-        pipe = Pipe(size)
-        pipe.sender, pipe.other = sender, other
-        sender.connection_made(pipe)
+def connect(server: Connection, chunk_size: int = 1 << 16) -> Connection:
+    """Return a client that is connected to ``server``."""
+    client = Connection()
+    for sender, receiver in ((client, server), (server, client)):
+        sender.connection_made(Pipe(sender, receiver, chunk_size))
     return client
 
 
-async def echo(request: Message) -> bytes:
-    return written({1: request.raw(1), 2: len(request.raw(1))})
+def client_of(handler, chunk_size: int = 1 << 16) -> Connection:
+    return connect(Service({METHOD: handler}).create_connection(), chunk_size)
+
+
+def frame(frame_type: int, flags: int, stream_id: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3) + bytes((frame_type, flags)) + stream_id.to_bytes(4) + payload
+
+
+async def echo(request: Payload) -> Payload:
+    return Payload(data=request.data, length=len(request.data))
 
 
 @pytest.mark.parametrize("length", [0, 1, 16384, 65535, 65536, 3 << 20])
-@pytest.mark.parametrize("size", [1000, 1 << 16])
-async def test_messages_of_any_size_arrive(length, size):
-    client = connected(Service({"/test/Echo": echo}), size)
-    answer = Message(await call(client, "/test/Echo", written({1: bytes(length)}), 60))
-    assert (len(answer.raw(1)), answer.number(2)) == (length, length)
+@pytest.mark.parametrize("chunk_size", [1000, 1 << 16])
+async def test_messages_of_any_size_arrive(length, chunk_size):
+    response = await call(client_of(echo, chunk_size), METHOD, Payload(data=bytes(length)), 60)
+    assert (len(response.data), response.length) == (length, length)
 
 
-async def test_many_calls_share_a_connection():
-    client = connected(Service({"/test/Echo": echo}))
-    requests = [written({1: bytes([number]) * 9000}) for number in range(200)]
-    answers = await asyncio.gather(*(call(client, "/test/Echo", request, 60) for request in requests))
-    assert [Message(answer).raw(1)[:1] for answer in answers] == [bytes([number]) for number in range(200)]
+async def test_more_calls_than_the_stream_limit_share_a_connection():
+    client = client_of(echo)
+    await call(client, METHOD, Payload(), 60)  # now the client knows the limit
+    requests = [Payload(data=number.to_bytes(2) * 4500) for number in range(http2.MAX_INBOUND_STREAMS + 20)]
+    responses = await asyncio.gather(*(call(client, METHOD, request, 60) for request in requests))
+    assert [response.data for response in responses] == [request.data for request in requests]
 
 
-async def test_errors_have_a_status_and_a_text():
-    async def fail(request: Message) -> bytes:
+async def test_a_stream_that_is_not_read_stalls_its_sender_and_no_other_stream():
+    async def send_two_windows(stream):
+        stream.send_headers([(b":status", b"200")])
+        await stream.send_data(bytes(2 * http2.STREAM_WINDOW_BYTES), end_stream=True)
+        finished.append(stream.id)
+
+    async def count_bytes(stream):
+        total = 0
+        while data := await stream.receive():
+            total += len(data)
+        return total
+
+    finished, client = [], connect(Connection(send_two_windows))
+    first, second = [await rpc.start_streaming_call(client, METHOD) for _ in range(2)]
+    assert await count_bytes(second) == 2 * http2.STREAM_WINDOW_BYTES
+    assert finished == [second.id]
+    assert await count_bytes(first) == 2 * http2.STREAM_WINDOW_BYTES
+
+
+async def test_oversized_requests_are_rejected_without_using_up_the_connection_window(monkeypatch):
+    monkeypatch.setattr(rpc, "MAX_MESSAGE_BYTES", 1000)
+    monkeypatch.setattr(http2, "_CONNECTION_WINDOW_BYTES", 1 << 17)
+    client = client_of(echo)
+    for _ in range(5):
+        with pytest.raises(RpcError) as raised:
+            await call(client, METHOD, Payload(data=bytes(1 << 18)), 60)
+        assert raised.value.code == Status.RESOURCE_EXHAUSTED
+    assert (await call(client, METHOD, Payload(data=b"x"), 60)).length == 1
+
+
+async def test_errors_have_a_status_and_a_message():
+    async def fail(request):
         raise InvalidRequest("50% of the ümlauts\nare wrong")
 
-    client = connected(Service({"/test/Fail": fail}))
-    with pytest.raises(CallFailed, match="50% of the ümlauts\nare wrong") as caught:
-        await call(client, "/test/Fail", b"", 60)
-    assert caught.value.code == rpc.UNKNOWN
-    with pytest.raises(CallFailed, match="has no method /test/Other") as caught:
-        await call(client, "/test/Other", b"", 60)
-    assert caught.value.code == rpc.UNIMPLEMENTED
+    client = client_of(fail)
+    with pytest.raises(RpcError, match="50% of the ümlauts\nare wrong") as raised:
+        await call(client, METHOD, Payload(), 60)
+    assert raised.value.code == Status.UNKNOWN
+    with pytest.raises(RpcError, match="has no method /test/Other") as raised:
+        await call(client, Method("/test/Other", Payload, Payload), Payload(), 60)
+    assert raised.value.code == Status.UNIMPLEMENTED
 
 
-async def test_who_gives_up_ends_the_work_of_the_other_side():
+async def test_a_timeout_cancels_the_handler():
     cancelled = asyncio.Event()
 
-    async def hang(request: Message) -> bytes:
+    async def hang(request):
         try:
             await asyncio.Event().wait()
         finally:
             cancelled.set()
 
-    client = connected(Service({"/test/Hang": hang}))
-    with pytest.raises(CallFailed, match="no answer within"):
-        await call(client, "/test/Hang", b"", 0.01)
+    with pytest.raises(RpcError, match="no answer within"):
+        await call(client_of(hang), METHOD, Payload(), 0.1)
     await cancelled.wait()
 
 
-async def test_calls_fail_when_the_connection_ends():
-    async def hang(request: Message) -> bytes:
+async def test_calls_fail_when_the_connection_closes():
+    async def close_and_hang(request):
+        client.close()
         await asyncio.Event().wait()
 
-    client = connected(Service({"/test/Hang": hang}))
-    asyncio.get_running_loop().call_later(0.01, client.close)
+    client = client_of(close_and_hang)
     for _ in range(2):
-        with pytest.raises(CallFailed) as caught:
-            await call(client, "/test/Hang", b"", 60)
-        assert caught.value.code == rpc.UNAVAILABLE
+        with pytest.raises(RpcError) as raised:
+            await call(client, METHOD, Payload(), 60)
+        assert raised.value.code == Status.UNAVAILABLE
+
+
+async def test_goaway_lets_accepted_calls_finish_and_fails_the_others():
+    async def go_away(request):
+        if request.data == b"accepted":
+            client.data_received(frame(GOAWAY, 0, 0, (1).to_bytes(4) + bytes(4) + b"restarting"))
+        return request
+
+    client = client_of(go_away)
+    calls = (call(client, METHOD, Payload(data=data), 60) for data in (b"accepted", b"too late"))
+    accepted, too_late = await asyncio.gather(*calls, return_exceptions=True)
+    assert (accepted.data, too_late.code, str(too_late)) == (b"accepted", Status.UNAVAILABLE, "restarting")
+    assert not client.is_open
+
+
+def test_a_struct_keeps_json_values_at_any_depth():
+    settings = {"null": None, "zero": 0, "half": 0.5, "no": False, "empty": "", "list": [], "object": {}}
+    for _ in range(60):  # the library's own Struct is limited to 33 levels
+        settings = {"nested": settings}
+    assert Struct.decode(Struct.from_json(settings).encode()).to_json() == settings
 
 
 frames = st.builds(frame, st.integers(0, 10), st.integers(0, 255), st.integers(0, 9), st.binary(max_size=40))
 
 
 @given(st.lists(frames | st.binary(max_size=40), max_size=12), st.booleans())
-def test_whatever_the_other_side_sends_harms_only_its_connection(sent, as_server):
+def test_arbitrary_input_affects_only_its_connection(chunks, as_server):
     async def receive() -> None:
-        connection = Service({"/test/Echo": echo}).connect() if as_server else Connection()
-        pipe = Pipe(1 << 16)
-        pipe.sender, pipe.other = connection, Connection()
-        connection.connection_made(pipe)
-        for data in [PREFACE, *sent] if as_server else sent:
-            if not pipe.closed:
-                connection.data_received(data)
+        connection = Service({METHOD: echo}).create_connection() if as_server else Connection()
+        connection.connection_made(Pipe(connection, Connection()))
+        for data in [PREFACE if as_server else b"", frame(SETTINGS, 0, 0, b""), *chunks]:
+            connection.data_received(data)
 
     asyncio.run(receive())

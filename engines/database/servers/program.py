@@ -7,20 +7,22 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any
 
 from ....framework import Params
 from ....framework.errors import CaveauError, InvalidRequest
-from ....framework.protobuf import Message, Value, written
+from ....framework.protobuf import Timestamp
 from ....framework.tasks import wait_at_most
-from ....plugins import Program, structs
-from ....plugins.guest import Guest, PluginFailed, Programs
+from ....plugins import PluginSpec
+from ....plugins.errors import PluginFailed
+from ....plugins.instance import PluginInstance
+from ....plugins.process import ProcessPool
+from ....plugins.proto import Method, RequestT, ResponseT, database
+from ....plugins.proto.struct import Struct
 from . import Credential, DatabaseFailed, DatabaseServer, Refused, Undone
 from .statements import hidden
 
-_SERVICE = "/dbplugin.v5.Database/"
-_TYPES = ("password", "rsa_private_key", "client_certificate")  # by their numbers
 _SUPPORTED = "supported_credential_types"  # a setting that a program adds itself
 _CLOSE_SECONDS = 5.0
 
@@ -39,7 +41,9 @@ class ProgramServer(DatabaseServer):
     username_template = '{{printf "v-%s-%s-%s" (.DisplayName | truncate 20) (.RoleName | truncate 20) (random 20)}}'
     """For the names in client certificates."""
 
-    def __init__(self, details: Mapping[str, Any], program: Program, programs: Programs, denial: str = "") -> None:
+    def __init__(
+        self, details: Mapping[str, Any], program: PluginSpec, programs: ProcessPool, denial: str = ""
+    ) -> None:
         """``denial``: why the namespace may not use the plugin. It then only deletes users, to revoke their leases."""
         self._details, self._denial = dict(details), denial
         self._program, self._programs = program, programs
@@ -49,7 +53,7 @@ class ProgramServer(DatabaseServer):
         self._uses, self._unused = 0, asyncio.Event()
         self._unused.set()
         supported = details.get(_SUPPORTED)
-        self.credential_types = frozenset(supported if isinstance(supported, list) else _TYPES[:1])  # type: ignore[misc]
+        self.credential_types = frozenset(supported if isinstance(supported, list) else database.CREDENTIAL_TYPES[:1])  # type: ignore[misc]
 
     async def check(self) -> None:
         self.stored = await self._try(self._details, verify=False)
@@ -77,38 +81,43 @@ class ProgramServer(DatabaseServer):
     async def create_for(
         self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float
     ) -> str:
-        request: dict[int, Value] = {
-            1: written({1: display_name, 2: role}),
-            2: credential.password,
-            3: _time(expiration),
-            4: _commands(statements),
-            6: _type(credential),
-            7: credential.public_key,
-            8: credential.subject,
-        }
-        if not (username := (await self._ask("NewUser", request, credential.password)).text(1)):
+        request = database.NewUserRequest(
+            username_config=database.UsernameConfig(display_name=display_name, role_name=role),
+            password=credential.password,
+            expiration=Timestamp.from_seconds(expiration),
+            statements=database.Statements(commands=statements),
+            credential_type=_credential_type(credential),
+            public_key=credential.public_key,
+            subject=credential.subject,
+        )
+        if not (username := (await self._call(database.NEW_USER, request, credential.password)).username):
             raise DatabaseFailed(f"the plugin {self._program.name} has not told the name of the new user")
         return username
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
-        request: dict[int, Value] = {1: username, 3: written({1: _time(expiration), 2: _commands(statements)})}
-        await self._ask("UpdateUser", request)
+        change = database.ChangeExpiration(
+            new_expiration=Timestamp.from_seconds(expiration), statements=database.Statements(commands=statements)
+        )
+        await self._call(database.UPDATE_USER, database.UpdateUserRequest(username=username, expiration=change))
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        request: dict[int, Value] = {1: username, 2: _commands(statements)}
-        await self._ask("DeleteUser", request)
+        request = database.DeleteUserRequest(username=username, statements=database.Statements(commands=statements))
+        await self._call(database.DELETE_USER, request)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         self._check_allowed()
-        change = written({1: credential.public_key or credential.password, 2: _commands(statements)})
-        which = 4 if credential.public_key else 2
-        request: dict[int, Value] = {1: username, which: change, 5: _type(credential)}
+        request = database.UpdateUserRequest(username=username, credential_type=_credential_type(credential))
+        commands = database.Statements(commands=statements)
+        if credential.public_key:
+            request.public_key = database.ChangePublicKey(new_public_key=credential.public_key, statements=commands)
+        else:
+            request.password = database.ChangePassword(new_password=credential.password, statements=commands)
         if username != self._details.get("username"):
-            await self._ask("UpdateUser", request, credential.password)
+            await self._call(database.UPDATE_USER, request, credential.password)
             return
         async with self._root_change:
             await self._unused.wait()
-            await self._instance.ask("UpdateUser", request, credential.password)
+            await self._instance.call(database.UPDATE_USER, request, credential.password)
             self._details["password"] = credential.password
             await self._instance.close()
             self._instance = _Instance(self._program, self._programs, self._details)
@@ -121,14 +130,14 @@ class ProgramServer(DatabaseServer):
         if self._denial:
             raise InvalidRequest(self._denial)
 
-    async def _ask(self, method: str, request: Mapping[int, Value], secret: str = "") -> Message:
-        if method != "DeleteUser":
+    async def _call(self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = "") -> ResponseT:
+        if not isinstance(request, database.DeleteUserRequest):
             self._check_allowed()
         async with self._root_change:
             self._uses += 1
             self._unused.clear()
         try:
-            return await self._instance.ask(method, request, secret)
+            return await self._instance.call(method, request, secret)
         finally:
             self._uses -= 1
             if not self._uses:
@@ -150,30 +159,29 @@ class _Instance:
     """What a program has for one connection to a database."""
 
     def __init__(
-        self, program: Program, programs: Programs, details: Mapping[str, Any], *, verify: bool = False
+        self, program: PluginSpec, programs: ProcessPool, details: Mapping[str, Any], *, verify: bool = False
     ) -> None:
         self.stored: Mapping[str, Any] = details
         self._details, self._verify = details, verify
-        self._guest = Guest(program, programs, self._prepare)
+        self._plugin = PluginInstance(program, programs, self._initialize)
 
     async def start(self) -> None:
         with _explained(self._details):
-            await self._guest.start()
+            await self._plugin.start()
 
-    async def ask(self, method: str, request: Mapping[int, Value], secret: str = "") -> Message:
+    async def call(self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = "") -> ResponseT:
         with _explained(self._details, secret):
-            return await self._guest.call(_SERVICE + method, written(request))
+            return await self._plugin.call(method, request)
 
     async def close(self) -> None:
-        if self._guest.process is not None and self._guest.process.alive:
-            with suppress(CaveauError):
-                await self._guest.ask(f"{_SERVICE}Close", b"", _CLOSE_SECONDS)
-        await self._guest.stop()
+        await self._plugin.clean_up(database.CLOSE, _CLOSE_SECONDS)
+        await self._plugin.stop()
 
-    async def _prepare(self, guest: Guest) -> None:
-        request: dict[int, Value] = {1: structs.encoded(self._details), 2: self._verify}
-        reply = await guest.ask(f"{_SERVICE}Initialize", written(request))
-        self.stored = structs.decoded(reply.message(1))
+    async def _initialize(self, plugin: PluginInstance) -> None:
+        """Send the connection's settings, and keep the version of them that the plugin returns."""
+        config = Struct.from_json(self._details)
+        request = database.InitializeRequest(config_data=config, verify_connection=self._verify)
+        self.stored = (await plugin.call_running(database.INITIALIZE, request)).config_data.to_json()
 
 
 @contextmanager
@@ -188,13 +196,7 @@ def _explained(details: Mapping[str, Any], secret: str = "") -> Iterator[None]:
         raise (Undone if isinstance(error, PluginFailed) else DatabaseFailed)(text) from None
 
 
-def _commands(statements: Sequence[str]) -> bytes:
-    return written({1: statements})
-
-
-def _time(seconds: float) -> bytes:
-    return written({1: int(seconds), 2: int(seconds % 1 * 1e9)})
-
-
-def _type(credential: Credential) -> int:
-    return 1 if credential.public_key else 2 if credential.subject else 0
+def _credential_type(credential: Credential) -> int:
+    """Return the number that the plugin protocol has for the type of a credential."""
+    name = "rsa_private_key" if credential.public_key else "client_certificate" if credential.subject else "password"
+    return database.CREDENTIAL_TYPES.index(name)

@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/vault/sdk/rotation"
 )
 
-// engine is a secrets engine that hands out keys for rooms, and asks the server for all that a plugin may ask for.
+// engine is a secrets engine that hands out keys for rooms, and uses every service that the server offers to plugins.
 type engine struct {
 	*framework.Backend
 }
@@ -35,7 +35,7 @@ func newEngine(ctx context.Context, config *logical.BackendConfig) (logical.Back
 		Secrets:        []*framework.Secret{e.key()},
 		InitializeFunc: e.initialize,
 		PeriodicFunc:   func(ctx context.Context, req *logical.Request) error { return count(ctx, req.Storage, "periods") },
-		WALRollback:    e.undo,
+		WALRollback:    e.rollBack,
 		RunningVersion: "v1.4.0",
 	}
 	if err := e.Setup(ctx, config); err != nil {
@@ -55,7 +55,7 @@ func (e *engine) paths() []*framework.Path {
 		}
 	}
 	room := framework.GenericNameRegex("name")
-	keys := read("key/"+room, "Get a key for a room, which is valid until its lease ends.", e.give)
+	keys := read("key/"+room, "Get a key for a room, which is valid until its lease expires.", e.issueKey)
 	keys.Fields = name
 	fail := read("fail/"+framework.MatchAllRegex("how"), "Fail in one of the ways in which plugins fail.", fail)
 	fail.Fields = map[string]*framework.FieldSchema{"how": {Type: framework.TypeString, Description: "How to fail."}}
@@ -87,20 +87,23 @@ func (e *engine) paths() []*framework.Path {
 		{
 			Pattern: "safe/$",
 			Operations: map[logical.Operation]framework.OperationHandler{
-				logical.ListOperation: &framework.PathOperation{Callback: answer("keys", []string{"master"})},
+				logical.ListOperation: &framework.PathOperation{Callback: constant("keys", []string{"master"})},
 			},
 			HelpSynopsis: "List what is in the safe, for which sudo is needed.",
 		},
 		keys,
 		fail,
-		read("master", "Show the master key, for which sudo is needed.", answer("key", "master")),
-		read("open/door", "Open to everybody.", answer("open", true)),
+		read("master", "Show the master key, for which sudo is needed.", constant("key", "master")),
+		read("open/door", "Open to everybody.", constant("open", true)),
 		read("open/redirect", "Redirect a client, also one without a token.", redirect),
+		read("open/moved", "Redirect with the field that the SDK has for it.", moved),
+		read("open/challenge", "Return a raw response with all headers that it can have.", challenge),
+		read("caller", "Look up the caller's entity, even if there is none.", e.caller),
 		read("plan", "A plan of the house, as a file.", plan),
 		read("parcel", "Get something that only the last recipient may see.", parcel),
-		read("server", "Show what the server tells its plugins.", e.server),
+		read("server", "Show the system view.", e.server),
 		read("request", "Show what a plugin learns about a request.", showRequest),
-		read("counts", "Show how often the server has called the engine by itself.", counts),
+		read("counts", "Show how often the server has called the engine on its own initiative.", counts),
 		{
 			Pattern: "half/" + room,
 			Fields:  name,
@@ -147,9 +150,9 @@ func (e *engine) write(ctx context.Context, req *logical.Request, data *framewor
 		return nil, err
 	}
 	if data.Get("floor").(int) > 100 {
-		answer := &logical.Response{}
-		answer.AddWarning("this is a high house")
-		return answer, nil
+		response := &logical.Response{}
+		response.AddWarning("this is a high house")
+		return response, nil
 	}
 	return nil, nil
 }
@@ -159,9 +162,9 @@ func (e *engine) read(ctx context.Context, req *logical.Request, data *framework
 	if entry == nil || err != nil {
 		return nil, err
 	}
-	var found room
-	err = entry.DecodeJSON(&found)
-	return &logical.Response{Data: map[string]any{"floor": found.Floor, "tags": found.Tags}}, err
+	var stored room
+	err = entry.DecodeJSON(&stored)
+	return &logical.Response{Data: map[string]any{"floor": stored.Floor, "tags": stored.Tags}}, err
 }
 
 func (e *engine) remove(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
@@ -175,9 +178,10 @@ func (e *engine) key() *framework.Secret {
 		Fields:          map[string]*framework.FieldSchema{"key": {Type: framework.TypeString, Description: "The key."}},
 		DefaultDuration: time.Hour,
 		Renew: func(ctx context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
-			answer := &logical.Response{Secret: req.Secret}
-			answer.Secret.TTL, answer.Secret.MaxTTL = time.Hour, 3*time.Hour
-			return answer, count(ctx, req.Storage, "renewals")
+			response := &logical.Response{Secret: req.Secret, Data: map[string]any{"increment": req.Secret.Increment.Seconds()}}
+			response.AddWarning("the key was renewed")
+			response.Secret.TTL, response.Secret.MaxTTL = time.Hour, 3*time.Hour
+			return response, count(ctx, req.Storage, "renewals")
 		},
 		Revoke: func(ctx context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
 			return nil, req.Storage.Delete(ctx, "key/"+req.Secret.InternalData["key"].(string))
@@ -185,22 +189,25 @@ func (e *engine) key() *framework.Secret {
 	}
 }
 
-// give writes a note before it makes a key, as engines do that make something in another system.
-func (e *engine) give(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
+// issueKey writes a WAL entry before it creates a key, like engines that create credentials in another system.
+func (e *engine) issueKey(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
 	key := fmt.Sprintf("%s-%d", data.Get("name"), time.Now().UnixNano())
-	note, err := framework.PutWAL(ctx, req.Storage, "key", map[string]any{"name": key})
+	walID, err := framework.PutWAL(ctx, req.Storage, "key", map[string]any{"name": key})
 	if err != nil {
 		return nil, err
 	}
 	if err := req.Storage.Put(ctx, &logical.StorageEntry{Key: "key/" + key, Value: []byte("valid")}); err != nil {
 		return nil, err
 	}
-	if err := framework.DeleteWAL(ctx, req.Storage, note); err != nil {
+	if err := framework.DeleteWAL(ctx, req.Storage, walID); err != nil {
 		return nil, err
 	}
-	answer := e.Secret("key").Response(map[string]any{"key": key}, map[string]any{"key": key})
-	answer.Secret.MaxTTL = 3 * time.Hour
-	return answer, nil
+	response := e.Secret("key").Response(map[string]any{"key": key}, map[string]any{"key": key})
+	response.Secret.MaxTTL = 3 * time.Hour
+	if data.Get("name") == "unsendable" {
+		response.AddWarning("\xff") // gRPC cannot serialize a string that is not UTF-8
+	}
+	return response, nil
 }
 
 // half writes a room and an entry in the write-ahead log, as an engine does that dies before it has finished.
@@ -212,7 +219,7 @@ func (e *engine) half(ctx context.Context, req *logical.Request, data *framework
 	return nil, req.Storage.Put(ctx, &logical.StorageEntry{Key: "room/" + name, Value: []byte("{}")})
 }
 
-func (e *engine) undo(ctx context.Context, req *logical.Request, kind string, data any) error {
+func (e *engine) rollBack(ctx context.Context, req *logical.Request, kind string, data any) error {
 	return req.Storage.Delete(ctx, kind+"/"+data.(map[string]any)["name"].(string))
 }
 
@@ -221,10 +228,10 @@ func (e *engine) ring(ctx context.Context, _ *logical.Request, data *framework.F
 	return nil, logical.SendEvent(ctx, e, "rooms/ring", logical.EventMetadataPath, "room/"+name, "bell", name)
 }
 
-// server asks everything that the protocol lets a plugin ask.
+// server calls every method of the system view.
 func (e *engine) server(ctx context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
 	view := e.System()
-	told := map[string]any{
+	values := map[string]any{
 		"default_lease_ttl": int(view.DefaultLeaseTTL().Seconds()),
 		"max_lease_ttl":     int(view.MaxLeaseTTL().Seconds()),
 		"tainted":           view.Tainted(),
@@ -233,60 +240,60 @@ func (e *engine) server(ctx context.Context, req *logical.Request, _ *framework.
 		"mlock":             view.MlockEnabled(),
 		"replication_state": uint32(view.ReplicationState()),
 	}
-	tell := func(key string, value any, err error) {
+	record := func(key string, value any, err error) {
 		if err != nil {
 			value = "error: " + err.Error()
 		}
-		told[key] = value
+		values[key] = value
 	}
 	env, err := view.PluginEnv(ctx)
-	tell("version", env.GetVaultVersion(), err)
+	record("version", env.GetVaultVersion(), err)
 	password, err := view.GeneratePasswordFromPolicy(ctx, "rooms")
-	tell("password", password, err)
-	// Plugins with settings for rotation ask for this whenever nobody wants one.
+	record("password", password, err)
+	// Plugins that support rotation call this whenever their configuration has none.
 	err = view.DeregisterRotationJob(ctx, &rotation.RotationJobDeregisterRequest{MountPoint: req.MountPoint, ReqPath: req.Path})
-	tell("without_rotation", true, err)
+	record("without_rotation", true, err)
 	cluster, err := view.ClusterID(ctx)
-	tell("cluster", cluster, err)
+	record("cluster", cluster, err)
 	wrapped, err := view.ResponseWrapData(ctx, map[string]any{"inside": "yes"}, time.Minute, false)
 	if err == nil {
-		told["wrapped"] = wrapped.Token
+		values["wrapped"] = wrapped.Token
 	} else {
-		tell("wrapped", nil, err)
+		record("wrapped", nil, err)
 	}
 	token, err := view.GenerateIdentityToken(ctx, &pluginutil.IdentityTokenRequest{Audience: "rooms", TTL: time.Minute})
 	if err == nil {
-		told["identity_token"] = token.Token.Token()
+		values["identity_token"] = token.Token.Token()
 	} else {
-		tell("identity_token", nil, err)
+		record("identity_token", nil, err)
 	}
 	if req.EntityID != "" {
 		entity, err := view.EntityInfo(req.EntityID)
-		tell("entity", entity.GetName(), err)
+		record("entity", entity.GetName(), err)
 		groups, err := view.GroupsForEntity(req.EntityID)
 		names := make([]string, 0, len(groups))
 		for _, group := range groups {
 			names = append(names, group.GetName())
 		}
-		tell("groups", names, err)
+		record("groups", names, err)
 	}
-	return &logical.Response{Data: told}, nil
+	return &logical.Response{Data: values}, nil
 }
 
 func showRequest(_ context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
-	told := map[string]any{
+	values := map[string]any{
 		"path": req.Path, "operation": string(req.Operation), "mount_point": req.MountPoint, "mount_type": req.MountType,
 		"mount_accessor": req.MountAccessor, "display_name": req.DisplayName, "entity_id": req.EntityID,
 		"headers": req.Headers, "token": req.ClientToken, "token_accessor": req.ClientTokenAccessor, "id": req.ID != "",
 		"environment": os.Environ(), "arguments": os.Args[1:], "process": os.Getpid(),
 	}
 	if req.Connection != nil {
-		told["address"] = req.Connection.RemoteAddr
+		values["address"] = req.Connection.RemoteAddr
 	}
-	return &logical.Response{Data: told}, nil
+	return &logical.Response{Data: values}, nil
 }
 
-func answer(key string, value any) framework.OperationFunc {
+func constant(key string, value any) framework.OperationFunc {
 	return func(context.Context, *logical.Request, *framework.FieldData) (*logical.Response, error) {
 		return &logical.Response{Data: map[string]any{key: value}}, nil
 	}
@@ -296,6 +303,24 @@ func plan(context.Context, *logical.Request, *framework.FieldData) (*logical.Res
 	return &logical.Response{Data: map[string]any{
 		logical.HTTPContentType: "text/plain", logical.HTTPRawBody: []byte("a house\n"), logical.HTTPStatusCode: http.StatusOK,
 	}}, nil
+}
+
+func moved(context.Context, *logical.Request, *framework.FieldData) (*logical.Response, error) {
+	return &logical.Response{Redirect: "https://app.example/next"}, nil
+}
+
+func challenge(context.Context, *logical.Request, *framework.FieldData) (*logical.Response, error) {
+	return &logical.Response{Data: map[string]any{
+		logical.HTTPContentType: "text/plain", logical.HTTPRawBody: []byte("no"), logical.HTTPStatusCode: http.StatusUnauthorized,
+		logical.HTTPWWWAuthenticateHeader: "Basic", logical.HTTPCacheControlHeader: "max-age=60", logical.HTTPPragmaHeader: "no-cache",
+	}}, nil
+}
+
+func (e *engine) caller(_ context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
+	entity, entityErr := e.System().EntityInfo(req.EntityID)
+	groups, groupsErr := e.System().GroupsForEntity(req.EntityID)
+	data := map[string]any{"has_entity": entity != nil, "groups": len(groups)}
+	return &logical.Response{Data: data}, errors.Join(entityErr, groupsErr)
 }
 
 func parcel(context.Context, *logical.Request, *framework.FieldData) (*logical.Response, error) {
@@ -319,10 +344,10 @@ func redirect(_ context.Context, req *logical.Request, _ *framework.FieldData) (
 	return response, nil
 }
 
-// fail ends a request in one of the ways in which real plugins do.
+// fail fails in one of the ways in which real plugins do.
 func fail(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
 	switch how := data.Get("how").(string); how {
-	case "answer":
+	case "error-response":
 		return logical.ErrorResponse("this is the caller's fault"), nil
 	case "invalid":
 		return logical.ErrorResponse("this is the caller's fault"), logical.ErrInvalidRequest
@@ -342,7 +367,7 @@ func fail(ctx context.Context, req *logical.Request, data *framework.FieldData) 
 		os.Exit(3)
 	case "hang":
 		<-ctx.Done()
-		return nil, ctx.Err()
+		return nil, count(context.Background(), req.Storage, "cancellations")
 	case "panic":
 		panic("as asked")
 	case "large":
@@ -352,26 +377,29 @@ func fail(ctx context.Context, req *logical.Request, data *framework.FieldData) 
 }
 
 func (e *engine) initialize(ctx context.Context, req *logical.InitializationRequest) error {
+	if flooded, err := req.Storage.Get(ctx, "room/flooded"); flooded != nil || err != nil {
+		return errors.Join(errors.New("a room is flooded"), err)
+	}
 	return count(ctx, req.Storage, "starts")
 }
 
-// counted is no plain number, because the SDK takes an entry that begins with a 4 for compressed.
+// counted is not a plain number, because the SDK treats an entry that starts with "4" as compressed.
 type counted struct {
 	Number int `json:"number"`
 }
 
 func count(ctx context.Context, storage logical.Storage, what string) error {
-	found := counted{}
+	stored := counted{}
 	entry, err := storage.Get(ctx, "count/"+what)
 	if err != nil {
 		return err
 	}
 	if entry != nil {
-		if err := entry.DecodeJSON(&found); err != nil {
+		if err := entry.DecodeJSON(&stored); err != nil {
 			return err
 		}
 	}
-	entry, err = logical.StorageEntryJSON("count/"+what, counted{found.Number + 1})
+	entry, err = logical.StorageEntryJSON("count/"+what, counted{stored.Number + 1})
 	if err != nil {
 		return err
 	}
@@ -379,18 +407,18 @@ func count(ctx context.Context, storage logical.Storage, what string) error {
 }
 
 func counts(ctx context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
-	found := map[string]any{}
+	stored := map[string]any{}
 	names, err := req.Storage.List(ctx, "count/")
 	for _, name := range names {
 		entry, err := req.Storage.Get(ctx, "count/"+name)
 		if entry == nil || err != nil {
 			return nil, err
 		}
-		each := counted{}
-		if err := entry.DecodeJSON(&each); err != nil {
+		counter := counted{}
+		if err := entry.DecodeJSON(&counter); err != nil {
 			return nil, err
 		}
-		found[name] = each.Number
+		stored[name] = counter.Number
 	}
-	return &logical.Response{Data: found}, err
+	return &logical.Response{Data: stored}, err
 }

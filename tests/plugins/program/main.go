@@ -1,5 +1,5 @@
-// Program is a plugin for the tests. It is a secrets engine, an auth method or a database, depending on its argument,
-// because a second program would have to be linked too, which takes longer than to compile both.
+// A plugin for the tests. Its argument selects whether it is a secrets engine, an auth method or a database. One binary
+// serves all three, because linking takes longer than compiling.
 package main
 
 import (
@@ -22,7 +22,7 @@ func main() {
 	}
 	switch {
 	case kind == "database":
-		dbplugin.ServeMultiplex(newFolder)
+		dbplugin.ServeMultiplex(newFileDatabase)
 	case factories[kind] == nil:
 		os.Exit(64)
 	default:

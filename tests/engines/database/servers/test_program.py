@@ -38,9 +38,9 @@ async def server(program):
     server = await Server(plugin_directory=str(path.parent)).start()
     registration = {"command": path.name, "sha256": program.sha256, "args": ["database"]}
     await server.call("update", "sys/plugins/catalog/database/folder", registration)
-    process = await programs(server).use(program)
+    process = await programs(server).acquire(program)
     yield server
-    await programs(server).leave(process)
+    await programs(server).release(process)
     await server.seal()
 
 

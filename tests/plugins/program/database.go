@@ -12,16 +12,16 @@ import (
 	dbplugin "github.com/hashicorp/vault/sdk/database/dbplugin/v5"
 )
 
-// folder is a database whose users are files with their credentials. If the settings have a root user, it has to log in.
-type folder struct {
+// fileDatabase stores each user's credential in a file. If the settings name a root user, its password is checked.
+type fileDatabase struct {
 	path, username, password string
 }
 
-func newFolder() (any, error) {
-	return &folder{}, nil
+func newFileDatabase() (any, error) {
+	return &fileDatabase{}, nil
 }
 
-func (f *folder) Initialize(_ context.Context, req dbplugin.InitializeRequest) (dbplugin.InitializeResponse, error) {
+func (f *fileDatabase) Initialize(_ context.Context, req dbplugin.InitializeRequest) (dbplugin.InitializeResponse, error) {
 	f.path, _ = req.Config["folder"].(string)
 	if f.path == "" {
 		return dbplugin.InitializeResponse{}, errors.New("folder is required")
@@ -33,20 +33,20 @@ func (f *folder) Initialize(_ context.Context, req dbplugin.InitializeRequest) (
 			return dbplugin.InitializeResponse{}, err
 		}
 	}
-	answer := dbplugin.InitializeResponse{Config: req.Config}
-	answer.SetSupportedCredentialTypes([]dbplugin.CredentialType{
+	response := dbplugin.InitializeResponse{Config: req.Config}
+	response.SetSupportedCredentialTypes([]dbplugin.CredentialType{
 		dbplugin.CredentialTypePassword, dbplugin.CredentialTypeRSAPrivateKey, dbplugin.CredentialTypeClientCertificate,
 	})
-	return answer, nil
+	return response, nil
 }
 
-func (f *folder) NewUser(_ context.Context, req dbplugin.NewUserRequest) (dbplugin.NewUserResponse, error) {
+func (f *fileDatabase) NewUser(_ context.Context, req dbplugin.NewUserRequest) (dbplugin.NewUserResponse, error) {
 	name := fmt.Sprintf("%s-%s-%s", req.UsernameConfig.RoleName, req.UsernameConfig.DisplayName, rand.Text())
 	for _, statement := range req.Statements.Commands {
 		switch statement {
 		case "refuse":
 			return dbplugin.NewUserResponse{}, errors.New("syntax error near " + req.Password)
-		case "hang": // the user exists, but nobody learns about it
+		case "hang": // the user exists, but the response never arrives
 			if err := f.write(name, req.Password); err != nil {
 				return dbplugin.NewUserResponse{}, err
 			}
@@ -60,7 +60,7 @@ func (f *folder) NewUser(_ context.Context, req dbplugin.NewUserRequest) (dbplug
 	return dbplugin.NewUserResponse{Username: name}, f.write(name, credentials[req.CredentialType])
 }
 
-func (f *folder) UpdateUser(_ context.Context, req dbplugin.UpdateUserRequest) (dbplugin.UpdateUserResponse, error) {
+func (f *fileDatabase) UpdateUser(_ context.Context, req dbplugin.UpdateUserRequest) (dbplugin.UpdateUserResponse, error) {
 	if req.PublicKey != nil {
 		return dbplugin.UpdateUserResponse{}, f.write(req.Username, string(req.PublicKey.NewPublicKey))
 	}
@@ -69,12 +69,12 @@ func (f *folder) UpdateUser(_ context.Context, req dbplugin.UpdateUserRequest) (
 	}
 	err := f.write(req.Username, req.Password.NewPassword)
 	if slices.Contains(req.Password.Statements.Commands, "hang once") && os.Mkdir(filepath.Join(f.path, "hung"), 0o700) == nil {
-		select {} // the password has changed, but nobody learns about it
+		select {} // the password has changed, but the response never arrives
 	}
 	return dbplugin.UpdateUserResponse{}, err
 }
 
-func (f *folder) DeleteUser(_ context.Context, req dbplugin.DeleteUserRequest) (dbplugin.DeleteUserResponse, error) {
+func (f *fileDatabase) DeleteUser(_ context.Context, req dbplugin.DeleteUserRequest) (dbplugin.DeleteUserResponse, error) {
 	if err := f.logIn(); err != nil {
 		return dbplugin.DeleteUserResponse{}, err
 	}
@@ -85,11 +85,11 @@ func (f *folder) DeleteUser(_ context.Context, req dbplugin.DeleteUserRequest) (
 	return dbplugin.DeleteUserResponse{}, err
 }
 
-func (f *folder) Type() (string, error) { return "folder", nil }
+func (f *fileDatabase) Type() (string, error) { return "folder", nil }
 
-func (f *folder) Close() error { return nil }
+func (f *fileDatabase) Close() error { return nil }
 
-func (f *folder) logIn() error {
+func (f *fileDatabase) logIn() error {
 	if f.username == "" {
 		_, err := os.Stat(f.path)
 		return err
@@ -100,7 +100,7 @@ func (f *folder) logIn() error {
 	return nil
 }
 
-func (f *folder) write(name, password string) error {
+func (f *fileDatabase) write(name, password string) error {
 	if err := f.logIn(); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 )
 
-// method is an auth method: guests log in with the password of the house. What their tokens get is stored by guest.
+// method is an auth method: each guest has a password and token settings.
 type method struct {
 	*framework.Backend
 }
@@ -23,11 +23,11 @@ type guest struct {
 
 func newMethod(ctx context.Context, config *logical.BackendConfig) (logical.Backend, error) {
 	m := &method{}
-	who := map[string]*framework.FieldSchema{
+	loginFields := map[string]*framework.FieldSchema{
 		"name":     {Type: framework.TypeString, Description: "Name of the guest."},
 		"password": {Type: framework.TypeString, Description: "Password of the guest.", DisplayAttrs: &framework.DisplayAttributes{Sensitive: true}},
 	}
-	settings := map[string]*framework.FieldSchema{"name": who["name"], "password": who["password"]}
+	settings := map[string]*framework.FieldSchema{"name": loginFields["name"], "password": loginFields["password"]}
 	tokenutil.AddTokenFields(settings)
 	login := &framework.PathOperation{Callback: m.login, Summary: "Log in."}
 	m.Backend = &framework.Backend{
@@ -38,7 +38,7 @@ func newMethod(ctx context.Context, config *logical.BackendConfig) (logical.Back
 		Paths: []*framework.Path{
 			{
 				Pattern: "login/" + framework.GenericNameRegex("name"),
-				Fields:  who,
+				Fields:  loginFields,
 				Operations: map[logical.Operation]framework.OperationHandler{
 					logical.UpdateOperation: login, logical.AliasLookaheadOperation: &framework.PathOperation{Callback: lookAhead},
 				},
@@ -67,16 +67,16 @@ func load(ctx context.Context, storage logical.Storage, name string) (*guest, er
 	if entry == nil || err != nil {
 		return nil, err
 	}
-	found := &guest{}
-	return found, entry.DecodeJSON(found)
+	stored := &guest{}
+	return stored, entry.DecodeJSON(stored)
 }
 
 func (m *method) write(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
-	new := &guest{Password: data.Get("password").(string)}
-	if err := new.ParseTokenFields(req, data); err != nil {
+	updated := &guest{Password: data.Get("password").(string)}
+	if err := updated.ParseTokenFields(req, data); err != nil {
 		return logical.ErrorResponse(err.Error()), logical.ErrInvalidRequest
 	}
-	entry, err := logical.StorageEntryJSON("guest/"+data.Get("name").(string), new)
+	entry, err := logical.StorageEntryJSON("guest/"+data.Get("name").(string), updated)
 	if err != nil {
 		return nil, err
 	}
@@ -84,13 +84,13 @@ func (m *method) write(ctx context.Context, req *logical.Request, data *framewor
 }
 
 func (m *method) read(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
-	found, err := load(ctx, req.Storage, data.Get("name").(string))
-	if found == nil || err != nil {
+	stored, err := load(ctx, req.Storage, data.Get("name").(string))
+	if stored == nil || err != nil {
 		return nil, err
 	}
-	shown := map[string]any{}
-	found.PopulateTokenData(shown)
-	return &logical.Response{Data: shown}, nil
+	tokenData := map[string]any{}
+	stored.PopulateTokenData(tokenData)
+	return &logical.Response{Data: tokenData}, nil
 }
 
 func (m *method) remove(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
@@ -112,11 +112,11 @@ func (m *method) login(ctx context.Context, req *logical.Request, data *framewor
 	case "error-status":
 		return &logical.Response{Auth: unwanted, Data: map[string]any{logical.HTTPStatusCode: 401}}, nil
 	}
-	found, err := load(ctx, req.Storage, name)
+	stored, err := load(ctx, req.Storage, name)
 	if err != nil {
 		return nil, err
 	}
-	if found == nil || subtle.ConstantTimeCompare([]byte(found.Password), []byte(password)) != 1 {
+	if stored == nil || subtle.ConstantTimeCompare([]byte(stored.Password), []byte(password)) != 1 {
 		return logical.ErrorResponse("unknown guest or wrong password"), logical.ErrInvalidCredentials
 	}
 	auth := &logical.Auth{
@@ -127,20 +127,20 @@ func (m *method) login(ctx context.Context, req *logical.Request, data *framewor
 		Alias:        &logical.Alias{Name: name, Metadata: map[string]string{"house": "ours"}},
 		GroupAliases: []*logical.Alias{{Name: "guests"}},
 	}
-	found.PopulateTokenAuth(auth)
+	stored.PopulateTokenAuth(auth)
 	return &logical.Response{Auth: auth}, nil
 }
 
 // renew fails once the guest has been removed.
 func (m *method) renew(ctx context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
-	found, err := load(ctx, req.Storage, req.Auth.InternalData["guest"].(string))
+	stored, err := load(ctx, req.Storage, req.Auth.InternalData["guest"].(string))
 	if err != nil {
 		return nil, err
 	}
-	if found == nil {
+	if stored == nil {
 		return nil, errors.New("the guest has left")
 	}
-	answer := &logical.Response{Auth: req.Auth}
-	answer.Auth.TTL, answer.Auth.MaxTTL, answer.Auth.Period = found.TokenTTL, found.TokenMaxTTL, found.TokenPeriod
-	return answer, nil
+	response := &logical.Response{Auth: req.Auth}
+	response.Auth.TTL, response.Auth.MaxTTL, response.Auth.Period = stored.TokenTTL, stored.TokenMaxTTL, stored.TokenPeriod
+	return response, nil
 }
