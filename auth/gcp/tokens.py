@@ -9,9 +9,9 @@ from typing import Any
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
+from ...framework.web_tokens import WebToken
 from ..jwt.config import Config as Issuer
 from ..jwt.keysets import KeySet
-from ..web_tokens import WebToken
 from .instances import Instance
 
 _GOOGLE = ("https://accounts.google.com", "accounts.google.com")
@@ -46,7 +46,7 @@ class Tokens:
     async def verify(self, text: str, role: str) -> Token:
         """Verify a token for the role ``role``. Raises InvalidRequest."""
         try:
-            unverified = WebToken.read(text).claims
+            unverified = WebToken.parse(text).claims
         except ValueError:
             raise InvalidRequest("unable to parse signed JWT") from None
         by_google = unverified.get("iss") in _GOOGLE

@@ -7,8 +7,6 @@ import ssl
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-import jwt
-
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.http_client import HttpClient, TransportError
@@ -16,8 +14,8 @@ from ...framework.jsontext import object_in
 from ...framework.offload import run_in_thread
 from ...framework.server_files import NO_FILES, ServerFiles
 from ...framework.trust import client_context, public_keys
+from ...framework.web_tokens import Jws, WebToken, key_from_jwk
 from ..refreshing import Refreshing
-from ..web_tokens import WebToken
 from .claims import invalid
 from .products import known_as
 
@@ -47,6 +45,7 @@ class KeySet:
         self.config = config
         self.issuer, self._own_issuer = config.bound_issuer, own_issuer
         self._clock = clock
+        self._algorithms = config.jwt_supported_algs or ALGORITHMS
         trusted = config.jwks_ca_pem if config.jwks_url else config.oidc_discovery_ca_pem
         name = next(iter(config.override_allowed_server_names), "")
         self.client = HttpClient(trusted, server_name=name)
@@ -73,31 +72,32 @@ class KeySet:
     async def verify(self, token: str) -> Mapping[str, Any]:
         """Verify the signature of a token and return its claims. Raises InvalidRequest."""
         try:
-            found = WebToken.read(token)
+            parsed = WebToken.parse(token)
         except ValueError as error:
             raise invalid(str(error)) from None
-        if found.header.get("alg") not in (self.config.jwt_supported_algs or ALGORITHMS):
+        if parsed.jws.header.get("alg") not in self._algorithms:
             raise invalid(_NO_KEY)
         if not self._fixed and abs(self._clock.time() - self._fetched) > _KEPT_SECONDS:
             await self._refresh()
-        if await self._is_signed(found):
-            return found.claims
+        if await self._is_signed(parsed.jws):
+            return parsed.claims
         if not self._fixed:
             await self._refresh(needed=True)  # the issuer may have a new key
-            if await self._is_signed(found):
-                return found.claims
+            if await self._is_signed(parsed.jws):
+                return parsed.claims
         raise invalid(_NO_KEY)
 
-    async def _is_signed(self, token: WebToken) -> bool:
+    async def _is_signed(self, token: Jws) -> bool:
         """Like ``_knows``. Verifies in a thread if that takes longer than waking one, which is not so with RSA."""
         if token.header["alg"].startswith(("RS", "PS")):
             return self._knows(token)
         return await run_in_thread(self._knows, token)
 
-    def _knows(self, token: WebToken) -> bool:
+    def _knows(self, token: Jws) -> bool:
         """Return whether one of the keys has signed the token."""
         wanted = token.header.get("kid")
-        return any(token.is_signed_with(key) for kid, key in self._keys if not kid or wanted in (None, kid))
+        candidates = (key for kid, key in self._keys if not kid or wanted in (None, kid))
+        return any(token.is_signed_with(key, self._algorithms) for key in candidates)
 
     async def _refresh(self, *, needed: bool = False) -> None:
         """Fetch the keys if there are none, or if they may have changed. ``needed``: no known key fits. Raises
@@ -149,8 +149,8 @@ class KeySet:
         for each in found:
             try:
                 if isinstance(each, dict) and each.get("kty") != "oct" and each.get("use") in (None, "sig"):
-                    keys.append((str(each.get("kid") or ""), jwt.PyJWK(each).key))
-            except jwt.PyJWTError:
+                    keys.append((str(each.get("kid") or ""), key_from_jwk(each)))
+            except ValueError:
                 continue  # an unsupported key type
         self._sets[number] = keys
         self._keys = [key for each in self._sets.values() for key in each]

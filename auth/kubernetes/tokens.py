@@ -9,7 +9,7 @@ from typing import Any
 from ...framework.errors import LoginRefused
 from ...framework.records import dataclass
 from ...framework.trust import public_keys
-from ..web_tokens import WebToken
+from ...framework.web_tokens import WebToken
 from .config import Config
 
 _LEEWAY = 60.0  # seconds by which clocks may differ
@@ -54,14 +54,14 @@ def parse(token: str, config: Config, audience: str, now: float) -> ServiceAccou
 def _claims(token: str, config: Config) -> Mapping[str, Any]:
     """Return the claims. The signature is verified if the configuration has keys. Raises LoginRefused."""
     try:
-        found = WebToken.read(token)
+        parsed = WebToken.parse(token)
     except ValueError as error:
         raise LoginRefused(f"this is not a token of the cluster: {error}") from None
     if config.pem_keys:  # otherwise only the API server verifies the signature
         keys = (key for pem in config.pem_keys for key in _parsed_keys(pem))
-        if found.header.get("alg") not in _ALGORITHMS or not any(found.is_signed_with(key) for key in keys):
+        if not any(parsed.jws.is_signed_with(key, _ALGORITHMS) for key in keys):
             raise LoginRefused("no key in pem_keys has signed it")
-    return found.claims
+    return parsed.claims
 
 
 def _account(claims: Mapping[str, Any], audiences: Sequence[str]) -> ServiceAccount:

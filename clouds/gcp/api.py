@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 from urllib.parse import quote, urlencode
 
-import jwt
-
 from ...framework import json_api
 from ...framework.clock import Clock
 from ...framework.engine import Context
@@ -108,6 +106,8 @@ class Google:
         now = int(self._clock.time())
         claims = {"iss": key["client_email"], "scope": " ".join(scopes), "aud": TOKENS, "iat": now,
                   "exp": now + _LIFETIME}  # fmt: skip
+        import jwt  # slow to import
+
         try:
             made = await asyncio.to_thread(
                 jwt.encode, claims, key["private_key"], "RS256", {"kid": key["private_key_id"]}

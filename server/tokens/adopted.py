@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ...framework.protobuf import Message, field
 from ...framework.storage import ReadView
+from ...framework.web_tokens import WebToken
 from .entry import TokenEntry
 
 BATCH_PREFIX = "b."
@@ -66,8 +67,7 @@ def id_in(text: str) -> str:
         if text.startswith("hvs."):
             return _Token.decode(_SignedToken.decode(decoded(text[4:])).token).random or text
         if text.startswith("eyJ") and text.count(".") == 2:
-            claims = orjson.loads(decoded(text.split(".")[1]))
-            return str(claims.get("jti") or text)
+            return str(WebToken.parse(text).claims.get("jti") or text)
     except (ValueError, AttributeError):
         pass
     return text

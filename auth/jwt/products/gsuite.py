@@ -9,8 +9,6 @@ from dataclasses import field
 from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import quote, urlencode
 
-import jwt
-
 from ....framework import Field
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
@@ -116,6 +114,8 @@ class Gsuite(Product):
             "iss": key["client_email"], "sub": self.given.gsuite_admin_impersonate, "aud": tokens, "iat": now,
             "exp": now + _LIFETIME, "scope": f"{_SCOPE}.group.readonly {_SCOPE}.user.readonly",
         }  # fmt: skip
+        import jwt  # slow to import
+
         try:
             header = {"kid": str(key.get("private_key_id", ""))}
             assertion = jwt.encode(claims, key["private_key"], "RS256", header)

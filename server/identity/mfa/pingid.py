@@ -7,6 +7,7 @@ from typing import Any
 
 from ....framework.base64text import decode
 from ....framework.errors import InvalidRequest
+from ....framework.web_tokens import decode_hs256
 from ....framework.wire import parse_bool
 from .records import PingIdSettings
 from .remote import PUSH_SECONDS, Refused, call
@@ -78,9 +79,9 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
         seconds=PUSH_SECONDS,
     )
     try:
-        answer = jwt.decode(raw, key, ["HS256"])["responseBody"]
+        answer = decode_hs256(raw, key)["responseBody"]
         result = int(answer["errorId"])
-    except (jwt.InvalidTokenError, KeyError, TypeError, ValueError):
+    except (KeyError, TypeError, ValueError):
         raise Refused(f"PingID answered with an error: status {status}") from None
     if result != _SUCCESS:
         raise Refused("PingID denies access")

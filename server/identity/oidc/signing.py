@@ -6,12 +6,14 @@ PyJWT is slow to import, and RSA is slow to compute, so call these functions in 
 from __future__ import annotations
 
 import hashlib
+import json
 import uuid
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from ....framework.base64text import for_url
 from ....framework.records import dataclass
+from ....framework.web_tokens import Jws, key_from_jwk
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA")
 _RSA_BITS = 2048
@@ -43,11 +45,11 @@ def generate(algorithm: str) -> Pair:
 
 def of_jwk(jwk: Mapping[str, str]) -> Pair:
     """The key pair of a private JWK with ``kid`` and ``alg``. Raises ValueError."""
-    from jwt import PyJWK, PyJWTError
+    from jwt import PyJWTError
 
     try:
-        return _pair(PyJWK(dict(jwk)).key, jwk["alg"], jwk["kid"])
-    except PyJWTError:
+        return _pair(key_from_jwk(jwk), jwk["alg"], jwk["kid"])
+    except (PyJWTError, ValueError):
         raise ValueError("not a private JWK") from None
 
 
@@ -75,19 +77,14 @@ def sign(pair: Pair, claims: Mapping[str, Any]) -> str:
 def verify(token: str, jwks: Iterable[Mapping[str, str]]) -> dict[str, Any]:
     """Verify the signature of a token with one of the keys, and return its claims. The claims are not checked. Raises
     ValueError."""
-    import jwt
-
     try:
-        header = jwt.get_unverified_header(token)
-    except jwt.PyJWTError:
+        jws = Jws.parse(token)
+    except ValueError:
         raise ValueError("error parsing token: not a signed JSON Web Token") from None
     for jwk in jwks:
-        if jwk["kid"] == header.get("kid"):
-            unchecked = dict.fromkeys(("verify_exp", "verify_iat", "verify_nbf", "verify_aud", "verify_iss"), False)
-            try:
-                return jwt.decode(token, jwt.PyJWK(dict(jwk)), algorithms=[jwk["alg"]], options=unchecked)  # type: ignore[arg-type]
-            except jwt.PyJWTError:
-                break
+        if jwk["kid"] == jws.header.get("kid") and jws.is_signed_with(key_from_jwk(jwk), [jwk["alg"]]):
+            claims: dict[str, Any] = json.loads(jws.payload)  # written by ``sign``, or by the Vault that had this key
+            return claims
     raise ValueError("unable to validate the token signature")
 
 

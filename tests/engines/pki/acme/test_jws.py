@@ -61,5 +61,7 @@ def test_weak_keys():
 def test_a_key_is_for_one_algorithm():
     client = Client(None, "", "ES256", ec.generate_private_key(ec.SECP384R1()))
     with pytest.raises(BadSignatureAlgorithm) as error:
-        Message(protected={"alg": "ES256"}, payload=b"", signed=b"", signature=b"").verify(public_jwk(client.jwk))
+        Message.parse({"protected": b64(b'{"alg": "ES256"}'), "payload": "", "signature": ""}).verify(
+            public_jwk(client.jwk)
+        )
     assert error.value.document["algorithms"] == ["ES384"]

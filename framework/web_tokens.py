@@ -1,0 +1,133 @@
+"""Parses and verifies JSON Web Signatures (RFC 7515) and JSON Web Tokens (RFC 7519) with PyJWT.
+
+Callers check claims such as ``exp`` and ``aud`` themselves: each auth method has Vault's rules for leeways and claim
+types, and uses the injected clock. PyJWT is imported on first use, because the import takes 50 ms.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Any
+
+import orjson
+from pybase64 import b64decode
+
+from .base64text import for_url
+from .records import dataclass
+
+if TYPE_CHECKING:
+    from jwt import PyJWS
+
+_MAX_TOKEN_LENGTH = 64 << 10  # characters
+_MALFORMED = "it is not valid base64 and JSON, or a claim is not valid Unicode"
+
+
+@dataclass(frozen=True, slots=True)
+class Jws:
+    """A JWS in compact serialization. Do not trust ``header`` and ``payload`` until ``is_signed_with`` returns True."""
+
+    header: Mapping[str, Any]
+    payload: bytes
+    compact: str
+
+    @classmethod
+    def parse(cls, compact: str) -> Jws:
+        """Parse a JWS without verifying it. The caller limits its size. Raises ValueError with the reason."""
+        from jwt import PyJWTError
+
+        try:
+            compact = _with_canonical_signature(compact)
+            decoded = _decoder().decode_complete(compact, options={"verify_signature": False})
+            # PyJWT's JSON parser accepts NaN and lone surrogates, which cannot be stored or logged.
+            header = orjson.loads(json.dumps(decoded["header"]))
+        except (PyJWTError, ValueError, RecursionError):
+            raise ValueError(_MALFORMED) from None
+        return cls(header, decoded["payload"], compact)
+
+    def is_signed_with(self, key: Any, algorithms: Sequence[str]) -> bool:
+        """Return whether ``key`` verifies the signature, with one of the allowed ``algorithms``.
+
+        Never allow HMAC together with public keys, and never take ``algorithms`` from the token (RFC 8725 section 2.1).
+        """
+        from jwt import PyJWTError
+
+        try:
+            _decoder().decode(self.compact, key, algorithms)
+        except (PyJWTError, TypeError, ValueError):  # the last two: the key does not fit the algorithm
+            return False
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class WebToken:
+    """A JWT that a client has presented. Do not trust ``claims`` until ``jws.is_signed_with`` returns True."""
+
+    jws: Jws
+    claims: Mapping[str, Any]
+
+    @classmethod
+    def parse(cls, text: str) -> WebToken:
+        """Parse a JWT without verifying it. Raises ValueError with the reason."""
+        if len(text) > _MAX_TOKEN_LENGTH:
+            raise ValueError("it is too long")
+        if text.count(".") != 2:
+            raise ValueError("it is not a signed JSON web token")
+        jws = Jws.parse(text)
+        try:
+            claims = orjson.loads(jws.payload)  # unlike PyJWT's parser, it rejects an "exp" of NaN or Infinity
+            orjson.dumps(claims)  # rejects nesting that is too deep to be stored
+        except (ValueError, TypeError):
+            raise ValueError(_MALFORMED) from None
+        if not isinstance(claims, dict) or jws.header.keys() & {"crit", "b64"}:
+            raise ValueError("it has a form that is not supported")  # RFC 7515 section 4.1.11
+        return cls(jws, claims)
+
+
+def decode_hs256(token: bytes, secret: bytes) -> Mapping[str, Any]:
+    """Verify a service's HS256 response with PyJWT's default claim checks, and return its claims. Raises ValueError."""
+    import jwt
+
+    try:
+        return jwt.decode(token, secret, ["HS256"])
+    except jwt.InvalidTokenError:
+        raise ValueError("the token is not valid") from None
+
+
+def key_from_jwk(jwk: Mapping[str, Any]) -> Any:
+    """Return the key object for a JSON Web Key (RFC 7517). Raises ValueError if it is invalid or unsupported."""
+    from jwt import PyJWK, PyJWTError
+
+    try:
+        return PyJWK(dict(jwk)).key
+    except PyJWTError:
+        raise ValueError("the JSON Web Key is not supported") from None
+
+
+def _with_canonical_signature(compact: str) -> str:
+    """Re-encode the signature as unpadded base64url. Raises ValueError.
+
+    Vault ignores the unused bits of the last base64 character, and PyJWT requires them to be zero. The signed segments
+    stay exactly as they were sent.
+    """
+    signed, _, signature = compact.rpartition(".")
+    return f"{signed}.{for_url(b64decode(signature + '=' * (-len(signature) % 4), b'-_', True))}"
+
+
+@cache
+def _decoder() -> PyJWS:
+    """Create PyJWT's JWS decoder, without the two checks that are stricter than Vault's."""
+    from jwt import PyJWS
+
+    class Decoder(PyJWS):
+        def _validate_headers(self, headers: dict[str, Any], *, encoding: bool = False) -> None:
+            """Skip PyJWT's checks of ``kid`` and ``crit``: Vault accepts ``"kid": null``, and ``WebToken.parse``
+            rejects every ``crit``. If PyJWT renames this undocumented method, the decoder only becomes stricter."""
+
+    decoder = Decoder()
+    for name in decoder.get_algorithms():
+        # Vault accepts short keys, and PyJWT would warn about them on standard error. Each decoder has its own
+        # algorithm objects, so other users of PyJWT still get the warning.
+        decoder.get_algorithm_by_name(name).check_key_length = lambda key: None  # type: ignore[method-assign]
+    return decoder
