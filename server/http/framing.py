@@ -7,7 +7,7 @@ import re
 _LONGEST_LINE = 4 << 10  # bytes
 _MOST_TRAILERS = 128
 _CHUNK = re.compile(rb"([0-9A-Fa-f]{1,15})(?:;[^\r\n\0]*)?\r\n")  # section 7.1, with extensions
-_TRAILER = re.compile(rb"[^\s:\0]+:[^\r\n\0]*\r\n")
+_TRAILER = re.compile(rb"[-!#$%&'*+.^`|~\w]+:[\t\x20-\x7e\x80-\xff]*\r\n")  # a field line (RFC 9110, section 5)
 
 
 class Framing:

@@ -27,6 +27,8 @@ _OTHER_VERB = b"POST "
 ``SCAN``, and handles ``CONNECT`` specially."""
 _LONGEST_VERB = 32
 _VERB = re.compile(rb"[-!#$%&'*+.^`|~\w]+ ?", re.ASCII)  # RFC 9110, section 5.6.2
+_VERSION = re.compile(rb"HTTP/\d\.\d\r\n")
+_TAIL_BYTES = len(b"HTTP/1.1\r")  # kept between packets, to check the version and to find the end of the head
 _AUTHORITY = re.compile(r"[^/?#]+://[^/?#]+")
 
 
@@ -83,19 +85,22 @@ class RequestParser:
             self._verb, data = split
             limits = _WHEN_FORWARDED if connection.listener.forwarded else (MAX_LINE, MAX_HEADERS)
             self._head_parser = HeadParser(*limits)
-        end = (self._end + data).find(b"\r\n\r\n") + 4
+        window = self._end + data
+        end = window.find(b"\r\n\r\n") + 4
         complete = end > 3
         end = end - len(self._end) if complete else len(data)
         try:
             head = self._head_parser.feed(data[:end])
         except BadHead as error:
             raise self._problem(error, data) from None
+        if not self._lines and b"\n" in window and not _VERSION.match(window, window.index(b"\n") - _TAIL_BYTES):
+            raise BadHttp(400)  # llhttp also accepts RTSP, and reports only the version number
         if (head is None) == complete:
             raise BadHttp(400)  # the parser sees another end of the head
         if head is None:
             self._size += len(data)
             self._lines += data.count(b"\n")
-            self._end = (self._end + data)[-3:]
+            self._end = window[-_TAIL_BYTES:]
             return None, b""
         self._head_parser, self._size, self._lines, self._end = None, 0, 0, b""
         return self._request(head, connection), data[end:]
@@ -117,7 +122,9 @@ class RequestParser:
         if not _HOST.fullmatch(headers.get("Host", "")):
             raise BadHttp(400, "malformed Host header")
         coding = headers.get("Transfer-Encoding")
-        if coding is not None and coding.lower() != "chunked":
+        # lower() turns the Kelvin sign into "k", and llhttp does not check the coding of a request with Upgrade. A
+        # proxy would not take such a value for "chunked", and would see the next request begin somewhere else.
+        if coding is not None and not (coding.isascii() and coding.lower() == "chunked"):
             raise BadHttp(501, "the only supported transfer coding is chunked")
         expected = headers.get("Expect") if version == HTTP_1_1 else None
         if expected is not None and expected.lower() != "100-continue":

@@ -90,6 +90,11 @@ async def test_taken(request_, expected):
         ("GET /a HTTP/9.9\nHost: h\n\n", 400),
         ("GET /a HTTP/2.0\nHost: h\n\n", 505),
         ("GET /a\n\n", 400),
+        ("PUT /a HTTP/1.1\nHost: h\nUpgrade: h2c\nConnection: Upgrade\nTransfer-Encoding: chun\xe2\x84\xaaed\n\n0\n\n",
+         501),  # with the Kelvin sign
+        ("GET /a RTSP/1.0\nHost: h\n\n", 400),
+        ("PUT /a HTTP/1.1\nHost: h\nTransfer-Encoding: chunked\n\n0\nX(A): b\n\n", 400),
+        ("PUT /a HTTP/1.1\nHost: h\nTransfer-Encoding: chunked\n\n0\nX-A: \x0b\n\n", 400),
         ("PUT /a HTTP/1.1\nHost: h\nContent-Length: abc\n\n", 400),
         ("PUT /a HTTP/1.1\nHost: h\nContent-Length: 3\nContent-Length: 4\n\nabcd", 400),
         ("PUT /a HTTP/1.1\nHost: h\nContent-Length: 3\nTransfer-Encoding: chunked\n\n0\n\n", 400),  # section 6.3
