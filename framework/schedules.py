@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, Self
 
-from cronsim import CronSim, CronSimError
-
+from . import cron
 from .errors import InvalidRequest
 from .params import Field, Params
 from .records import dataclass
@@ -17,10 +16,11 @@ from .wire import SECONDS
 
 _SHORTEST_PERIOD = 5
 _SHORTEST_WINDOW = 3600
-_LONGEST = 256  # characters of an expression
 
 Period = Annotated[int, Field("Change the password this often.", SECONDS)]
-Expression = Annotated[str, Field("Change the password at these times (UTC): a cron expression.")]
+Expression = Annotated[
+    str, Field("Change the password at these times: a cron expression, in UTC unless it starts with CRON_TZ=ZONE.")
+]
 Window = Annotated[
     int, Field("How long after a time of the schedule the password may be changed; 0: any time.", SECONDS)
 ]
@@ -50,9 +50,7 @@ class Schedule(Settings):
         """Return the time of the next change, if the last one was at ``after``. Both are seconds since the epoch."""
         if not self.rotation_schedule:
             return after + self.rotation_period
-        start = datetime.fromtimestamp(after, UTC) + timedelta(microseconds=1)
-        moment: datetime = next(_times(self.rotation_schedule, start))
-        return moment.timestamp()
+        return cron.next_time(self.rotation_schedule, after)
 
     def missed(self, due: float, now: float) -> bool:
         """Return whether the window for a change that was due has passed."""
@@ -98,17 +96,14 @@ def given_schedule(given: Mapping[str, Any]) -> dict[str, Any]:
     return dict(given)
 
 
-def _times(expression: str, start: datetime) -> CronSim:
-    """The times of a cron expression. Raises CronSimError. As in Vault, ``?`` also stands for any day."""
-    return CronSim(expression.replace("?", "*"), start)
-
-
 def _check_expression(expression: str) -> None:
     try:
-        if len(expression) > _LONGEST or len(expression.split()) != 5:  # a sixth field would be for seconds
-            raise ValueError
-        next(_times(expression, datetime.now(UTC)))
-    except (CronSimError, StopIteration, ValueError):
+        cron.next_time(expression, time.time())
+    except cron.UnknownTimeZone as error:
+        raise InvalidRequest(
+            f"rotation_schedule has the unknown time zone {str(error)[:64]!r}: use an IANA name, such as Europe/Paris"
+        ) from None
+    except ValueError:
         raise InvalidRequest(
             f"rotation_schedule {expression[:64]!r} is not a cron expression with five fields, such as '0 3 * * SUN'"
         ) from None

@@ -122,6 +122,7 @@ def _blocking_calls() -> BlockBuster:
         # The files that libpq would read, when a connection is made
         function.can_block_in("asyncpg/connect_utils.py", {"_parse_connect_arguments"})
         function.can_block_in("pymongo/pool_options.py", {"get_container_env_info"})  # looks for one file
+        function.can_block_in("framework/cron.py", {"_time_zone"})  # reads one small file, once for each time zone
         function.can_block_in("framework/adoption.py", {"adoption_of"})  # looks for a module, while it serves nobody
         function.can_block_in("storage/raft/log/wal.py", {"flush"})  # by a disk that is quick
         function.can_block_in("server/audit/file.py", {"write_at_once"})  # likewise
