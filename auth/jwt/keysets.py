@@ -27,6 +27,7 @@ ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS
 _KEPT_SECONDS = 300.0  # then the keys are fetched again, to remove withdrawn ones
 _PAUSE_SECONDS = 10.0  # minimum time between fetches for unknown keys: anybody can send such tokens
 _PATIENCE = 1.0  # how many seconds logins with a known key wait for newer keys
+_MAX_INLINE_TOKEN_LENGTH = 4096  # characters; longer tokens are verified in a thread
 _NO_KEY = "error verifying token signature: no known key successfully validated the token signature"
 
 
@@ -88,8 +89,9 @@ class KeySet:
         raise invalid(_NO_KEY)
 
     async def _is_signed(self, token: Jws) -> bool:
-        """Like ``_knows``. Verifies in a thread if that takes longer than waking one, which is not so with RSA."""
-        if token.header["alg"].startswith(("RS", "PS")):
+        """Like ``_knows``. Verifies in a thread if that takes longer than waking one, which is not so with RSA,
+        unless the token is long: PyJWT decodes it again for each key, which takes milliseconds at the maximum size."""
+        if token.header["alg"].startswith(("RS", "PS")) and len(token.compact) <= _MAX_INLINE_TOKEN_LENGTH:
             return self._knows(token)
         return await run_in_thread(self._knows, token)
 
