@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import h11
 import pytest
-from caveau.server.http.connections import Server
+from caveau.server.http.connection import Server
 from caveau.server.http.head_cache import HeadCache
 from caveau.server.http.parsing import BadHttp, RequestParser
 from caveau.tests.server.sockets import plain
