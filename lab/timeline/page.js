@@ -1,188 +1,190 @@
 "use strict";
-// Everything that users write comes from the data, and becomes text, never HTML.
+// The data includes user input, so it is only ever inserted as text, never as HTML.
 
 const data = JSON.parse(document.getElementById("data").textContent);
 const $ = (id) => document.getElementById(id);
-const [NODES, END] = [data.nodes, data.end];
-const LANE = 74, HEAD = 26, LEFT = 92; // pixels
-const MANY = 1500; // messages in sight above which only the rare ones are drawn
+const [NODES, END_SECONDS] = [data.nodes, data.end];
+const LANE_HEIGHT = 74, AXIS_HEIGHT = 26, LABEL_WIDTH = 92; // pixels
+const MAX_DRAWN_MESSAGES = 1500; // with more in view, only election and snapshot messages are drawn
 
-const ms = (seconds) => (seconds >= 1 ? `${seconds.toFixed(2)} s` : `${(seconds * 1000).toFixed(seconds < 0.02 ? 2 : 0)} ms`);
+const formatDuration = (seconds) => (seconds >= 1 ? `${seconds.toFixed(2)} s` : `${(seconds * 1000).toFixed(seconds < 0.02 ? 2 : 0)} ms`);
 const messages = data.messages.map(([kind, source, target, sent, received, term, first, last, commit, yes, fsync]) =>
   ({ kind, source, target, sent, received, term, first, last, commit, yes, fsync }));
-const ELECTION = new Set(["ask", "would", "request", "vote", "newer", "take over"]);
-const rare = (m) => ELECTION.has(m.kind) || m.kind === "state";
+const ELECTION_KINDS = new Set(["ask", "would", "request", "vote", "newer", "take over"]);
+const isAlwaysDrawn = (message) => ELECTION_KINDS.has(message.kind) || message.kind === "state";
 
-// What happens, as sentences. Each has the name of its rule.
+// Return the name of the Raft rule that a message illustrates, and a sentence that describes the message.
 
-function sentence(m) {
-  const entries = m.first === m.last ? `entry ${m.first}` : `the entries ${m.first} to ${m.last}`;
-  switch (m.kind) {
+function describeMessage(message) {
+  const entries = message.first === message.last ? `entry ${message.first}` : `the entries ${message.first} to ${message.last}`;
+  switch (message.kind) {
     case "append":
-      return m.last < m.first ? ["heartbeat", `${m.source} tells ${m.target} that it leads`] : ["append", `${m.source} sends ${entries} to ${m.target}`];
+      return message.last < message.first ? ["heartbeat", `${message.source} tells ${message.target} that it leads`] : ["append", `${message.source} sends ${entries} to ${message.target}`];
     case "answer":
-      if (!m.yes) return ["refusal", `${m.target} is told by ${m.source} that its log does not fit`];
-      return m.last ? ["answer", `${m.source} tells ${m.target} that it has everything up to entry ${m.last}` + (m.fsync ? `; its disk took ${ms(m.fsync)}` : "")]
-        : ["heartbeat", `${m.source} tells ${m.target} that it is there, while its disk writes`];
-    case "ask": return ["ask", `${m.source} hears no leader, and asks ${m.target}: would you vote for me in term ${m.term}?`];
-    case "would": return ["would", `${m.source} would ${m.yes ? "" : "not "}vote for ${m.target} in term ${m.term}`];
-    case "request": return ["request", `${m.source} is a candidate, and asks ${m.target} for its vote in term ${m.term}`];
-    case "vote": return ["vote", `${m.source} votes for ${m.target} in term ${m.term}`];
-    case "newer": return ["newer", `${m.source} tells ${m.target} that there is a term ${m.term}`];
-    case "take over": return ["take over", `${m.source} asks ${m.target} to lead`];
-    case "state": return ["state", `${m.source} sends a part of its state at entry ${m.last} to ${m.target}`];
-    case "read": return ["read", `${m.source} asks ${m.target} which entries a read has to include`];
-    default: return ["read", `${m.source} tells ${m.target} that reads have to include entry ${m.last}`];
+      if (!message.yes) return ["refusal", `${message.target} is told by ${message.source} that its log does not fit`];
+      return message.last ? ["answer", `${message.source} tells ${message.target} that it has everything up to entry ${message.last}` + (message.fsync ? `; its disk took ${formatDuration(message.fsync)}` : "")]
+        : ["heartbeat", `${message.source} tells ${message.target} that it is there, while its disk writes`];
+    case "ask": return ["ask", `${message.source} hears no leader, and asks ${message.target}: would you vote for me in term ${message.term}?`];
+    case "would": return ["would", `${message.source} would ${message.yes ? "" : "not "}vote for ${message.target} in term ${message.term}`];
+    case "request": return ["request", `${message.source} is a candidate, and asks ${message.target} for its vote in term ${message.term}`];
+    case "vote": return ["vote", `${message.source} votes for ${message.target} in term ${message.term}`];
+    case "newer": return ["newer", `${message.source} tells ${message.target} that there is a term ${message.term}`];
+    case "take over": return ["take over", `${message.source} asks ${message.target} to lead`];
+    case "state": return ["state", `${message.source} sends a part of its state at entry ${message.last} to ${message.target}`];
+    case "read": return ["read", `${message.source} asks ${message.target} which entries a read has to include`];
+    default: return ["read", `${message.source} tells ${message.target} that reads have to include entry ${message.last}`];
   }
 }
 
 const events = [];
-const add = (at, rule, text, quiet = false, message = null) => events.push({ at, rule, text, quiet, message });
-for (const m of messages) {
-  const [rule, text] = sentence(m);
-  const way = m.received ? ` (arrives after ${ms(m.received - m.sent)})` : " (never arrives)";
-  add(m.sent, rule, text + (m.received && m.received - m.sent < 0.05 ? "" : way), rule === "heartbeat" || (m.kind === "answer" && !m.fsync), m);
+const addEvent = (at, rule, text, quiet = false, message = null) => events.push({ at, rule, text, quiet, message });
+for (const message of messages) {
+  const [rule, text] = describeMessage(message);
+  const delivery = message.received ? ` (arrives after ${formatDuration(message.received - message.sent)})` : " (never arrives)";
+  addEvent(message.sent, rule, text + (message.received && message.received - message.sent < 0.05 ? "" : delivery), rule === "heartbeat" || (message.kind === "answer" && !message.fsync), message);
 }
 for (const [since, until, text] of data.faults) {
-  add(since, "fault", `From now on: ${text}`);
-  if (until < END) add(until, "fault", `No longer: ${text}`);
+  addEvent(since, "fault", `From now on: ${text}`);
+  if (until < END_SECONDS) addEvent(until, "fault", `No longer: ${text}`);
 }
-const leads = new Set(data.leader ? [data.leader] : []);
+const leaders = new Set(data.leader ? [data.leader] : []);
 for (const [at, node, term, leader] of data.turns) {
-  if (leader === node) add(at, "lead", `${node} leads in term ${term}`);
-  else if (leader) add(at, "follow", `${node} follows ${leader} in term ${term}`);
-  else if (leads.has(node)) add(at, "alone", `${node} no longer leads`);
-  else add(at, "request", `${node} knows no leader in term ${term}`);
-  if (leader === node) leads.add(node); else leads.delete(node);
+  if (leader === node) addEvent(at, "lead", `${node} leads in term ${term}`);
+  else if (leader) addEvent(at, "follow", `${node} follows ${leader} in term ${term}`);
+  else if (leaders.has(node)) addEvent(at, "alone", `${node} no longer leads`);
+  else addEvent(at, "request", `${node} knows no leader in term ${term}`);
+  if (leader === node) leaders.add(node); else leaders.delete(node);
 }
-const stages = new Map(data.entries.map((entry) => [`${entry[1]} ${entry[0]}`, entry]));
+const entriesByLeaderAndIndex = new Map(data.entries.map((entry) => [`${entry[1]} ${entry[0]}`, entry]));
 for (const [index, leader, logged, synced, committed] of data.entries) {
   const waited = committed - synced;
-  let why = `the disk of ${leader} was the last`;
-  if (synced === logged) why = `a majority of the others had it on disk before ${leader}`;
-  else if (waited > 0.00005) why = `${leader} had it on its disk ${ms(waited)} before, and waited for the majority`;
-  add(committed, "commit", `Entry ${index} is committed: ${why}`);
+  let reason = `the disk of ${leader} was the last`;
+  if (synced === logged) reason = `a majority of the others had it on disk before ${leader}`;
+  else if (waited > 0.00005) reason = `${leader} had it on its disk ${formatDuration(waited)} before, and waited for the majority`;
+  addEvent(committed, "commit", `Entry ${index} is committed: ${reason}`);
 }
 for (const [client, node, began, ended, entry] of data.writes) {
-  if (!entry) { add(ended, "failed", `Writer ${client} learns that ${node} could not commit its write, after ${ms(ended - began)}`); continue; }
-  const found = stages.get(`${node} ${entry}`);
-  if (!found) continue;
-  const [, , logged, synced, committed] = found;
+  if (!entry) { addEvent(ended, "failed", `Writer ${client} learns that ${node} could not commit its write, after ${formatDuration(ended - began)}`); continue; }
+  const timings = entriesByLeaderAndIndex.get(`${node} ${entry}`);
+  if (!timings) continue;
+  const [, , logged, synced, committed] = timings;
   const parts = [["to get into the log", logged - began], ["for the leader's disk", synced - logged], ["for the majority", committed - synced], ["to be applied", ended - committed]];
-  const waits = parts.filter(([, time]) => time > (ended - began) / 50).map(([what, time]) => `${ms(time)} ${what}`);
-  add(ended, "reply", `Writer ${client} gets its answer from ${node} after ${ms(ended - began)}: ${waits.join(", ")}`);
+  const waits = parts.filter(([, time]) => time > (ended - began) / 50).map(([what, time]) => `${formatDuration(time)} ${what}`);
+  addEvent(ended, "reply", `Writer ${client} gets its answer from ${node} after ${formatDuration(ended - began)}: ${waits.join(", ")}`);
 }
 for (const [client, node, began, ended, entry] of data.reads) {
-  add(ended, entry ? "read" : "failed", `Reader ${client - 1000000} ${entry ? "gets its answer" : "gets no answer"} from ${node} after ${ms(ended - began)}`, true);
+  addEvent(ended, entry ? "read" : "failed", `Reader ${client - 1000000} ${entry ? "gets its answer" : "gets no answer"} from ${node} after ${formatDuration(ended - began)}`, true);
 }
 events.sort((a, b) => a.at - b.at);
 
-// The roles of each node, as pieces of time
+// Each node's role over time, as a list of spans.
 
 const roles = new Map(NODES.map((node) => [node, []]));
 {
   const changes = data.turns.map(([at, node, term, leader]) => ({ at, node, term, role: leader === node ? "leader" : "follower" }));
-  for (const m of messages) if (m.kind === "request") changes.push({ at: m.sent, node: m.source, term: m.term, role: "candidate" });
-  const term = (messages.find((m) => m.kind === "append") ?? { term: 0 }).term;
-  const begins = new Map(NODES.map((node) => [node, { at: 0, node, term, role: data.leader === node ? "leader" : "follower" }]));
+  for (const message of messages) if (message.kind === "request") changes.push({ at: message.sent, node: message.source, term: message.term, role: "candidate" });
+  const term = (messages.find((message) => message.kind === "append") ?? { term: 0 }).term;
+  const initialRoles = new Map(NODES.map((node) => [node, { at: 0, node, term, role: data.leader === node ? "leader" : "follower" }]));
   changes.sort((a, b) => a.at - b.at);
-  for (const change of [...begins.values(), ...changes]) {
-    const pieces = roles.get(change.node), before = pieces.at(-1);
-    if (before && before.role === change.role && before.term === change.term) continue;
-    if (before) before.until = Math.max(change.at, 0);
-    pieces.push({ ...change, at: Math.max(change.at, 0), until: END });
+  for (const change of [...initialRoles.values(), ...changes]) {
+    const spans = roles.get(change.node), previous = spans.at(-1);
+    if (previous && previous.role === change.role && previous.term === change.term) continue;
+    if (previous) previous.until = Math.max(change.at, 0);
+    spans.push({ ...change, at: Math.max(change.at, 0), until: END_SECONDS });
   }
 }
-const away = data.faults.filter(([, , text]) => /^(kill|pause) /.test(text)).flatMap(([since, until, text]) =>
+const outages = data.faults.filter(([, , text]) => /^(kill|pause) /.test(text)).flatMap(([since, until, text]) =>
   text.split(" ").slice(1).map((node) => ({ node, since, until, what: text.startsWith("kill") ? "killed" : "paused" })));
 
-// The time line
+// The timeline canvas.
 
-const canvas = $("line"), brush = canvas.getContext("2d");
-const view = { from: 0, to: END };
-let now = 0, playing = 0, last = 0;
-let drawn = []; // messages
-const colours = new Map(); // of the theme, which are slow to find out
+const canvas = $("line"), context = canvas.getContext("2d");
+const view = { from: 0, to: END_SECONDS };
+let cursorTime = 0, playing = 0, lastFrameTime = 0;
+let drawnMessages = []; // for hit testing
+const colours = new Map(); // cache: reading computed styles is slow
 function colour(name) {
   if (!colours.has(name)) colours.set(name, getComputedStyle(document.documentElement).getPropertyValue(`--${name}`));
   return colours.get(name);
 }
-const x = (time) => LEFT + ((time - view.from) / (view.to - view.from)) * (canvas.clientWidth - LEFT);
-const y = (node) => HEAD + NODES.indexOf(node) * LANE + LANE / 2;
-const time = (pixel) => view.from + ((pixel - LEFT) / (canvas.clientWidth - LEFT)) * (view.to - view.from);
+const timeToX = (time) => LABEL_WIDTH + ((time - view.from) / (view.to - view.from)) * (canvas.clientWidth - LABEL_WIDTH);
+const nodeToY = (node) => AXIS_HEIGHT + NODES.indexOf(node) * LANE_HEIGHT + LANE_HEIGHT / 2;
+const xToTime = (pixel) => view.from + ((pixel - LABEL_WIDTH) / (canvas.clientWidth - LABEL_WIDTH)) * (view.to - view.from);
 
-function firstAfter(list, at, key) {
-  let low = 0, high = list.length;
-  while (low < high) { const middle = (low + high) >> 1; if (list[middle][key] < at) low = middle + 1; else high = middle; }
+/** Return the index of the first item whose `key` is at least `at`, by binary search. */
+function lowerBound(sorted, at, key) {
+  let low = 0, high = sorted.length;
+  while (low < high) { const middle = (low + high) >> 1; if (sorted[middle][key] < at) low = middle + 1; else high = middle; }
   return low;
 }
 
-function ends(m) {
-  const part = m.received ? 1 : 0.4; // what is lost ends on its way
-  return [x(m.sent), y(m.source), x(m.received || m.sent + (view.to - view.from) / 100), y(m.source) + (y(m.target) - y(m.source)) * part];
+/** Return the canvas coordinates [fromX, fromY, toX, toY] of a message's line. */
+function messageEndpoints(message) {
+  const fraction = message.received ? 1 : 0.4; // a lost message's line stops partway
+  return [timeToX(message.sent), nodeToY(message.source), timeToX(message.received || message.sent + (view.to - view.from) / 100), nodeToY(message.source) + (nodeToY(message.target) - nodeToY(message.source)) * fraction];
 }
 
 function draw() {
-  const width = canvas.clientWidth, height = HEAD + NODES.length * LANE, scale = window.devicePixelRatio || 1;
+  const width = canvas.clientWidth, height = AXIS_HEIGHT + NODES.length * LANE_HEIGHT, scale = window.devicePixelRatio || 1;
   canvas.width = width * scale; canvas.height = height * scale; canvas.style.height = `${height}px`;
-  brush.setTransform(scale, 0, 0, scale, 0, 0);
-  brush.font = "12px system-ui, sans-serif";
-  const box = (from, to, top, tall, name) => {
-    const left = Math.max(x(from), LEFT), right = Math.min(x(to), width);
+  context.setTransform(scale, 0, 0, scale, 0, 0);
+  context.font = "12px system-ui, sans-serif";
+  const fillSpan = (from, to, top, boxHeight, name) => {
+    const left = Math.max(timeToX(from), LABEL_WIDTH), right = Math.min(timeToX(to), width);
     if (right <= left - 1) return;
-    brush.fillStyle = colour(name); brush.fillRect(left, top, Math.max(right - left, 1), tall);
+    context.fillStyle = colour(name); context.fillRect(left, top, Math.max(right - left, 1), boxHeight);
   };
-  for (const [since, until] of data.faults) box(since, until, HEAD, height - HEAD, "fault");
+  for (const [since, until] of data.faults) fillSpan(since, until, AXIS_HEIGHT, height - AXIS_HEIGHT, "fault");
   for (const node of NODES) {
-    const top = y(node) - LANE / 2 + 4;
-    box(view.from, view.to, top, LANE - 8, "lane");
-    for (const piece of roles.get(node)) {
-      if (piece.role !== "follower") box(piece.at, piece.until, top, LANE - 8, piece.role);
-      const left = Math.max(x(piece.at), LEFT), label = `${piece.role}, term ${piece.term}`;
-      if (Math.min(x(piece.until), width) - left > brush.measureText(label).width + 10) { brush.fillStyle = colour("soft"); brush.fillText(label, left + 5, top + 13); }
+    const top = nodeToY(node) - LANE_HEIGHT / 2 + 4;
+    fillSpan(view.from, view.to, top, LANE_HEIGHT - 8, "lane");
+    for (const span of roles.get(node)) {
+      if (span.role !== "follower") fillSpan(span.at, span.until, top, LANE_HEIGHT - 8, span.role);
+      const left = Math.max(timeToX(span.at), LABEL_WIDTH), label = `${span.role}, term ${span.term}`;
+      if (Math.min(timeToX(span.until), width) - left > context.measureText(label).width + 10) { context.fillStyle = colour("soft"); context.fillText(label, left + 5, top + 13); }
     }
-    for (const each of away) if (each.node === node) { box(each.since, each.until, top, LANE - 8, "away"); if (x(each.until) - x(each.since) > 50) { brush.fillStyle = colour("ink"); brush.fillText(each.what, Math.max(x(each.since), LEFT) + 5, top + LANE / 2); } }
-    brush.fillStyle = colour("ink"); brush.fillText(node, 2, y(node) + 4, LEFT - 8);
+    for (const outage of outages) if (outage.node === node) { fillSpan(outage.since, outage.until, top, LANE_HEIGHT - 8, "away"); if (timeToX(outage.until) - timeToX(outage.since) > 50) { context.fillStyle = colour("ink"); context.fillText(outage.what, Math.max(timeToX(outage.since), LABEL_WIDTH) + 5, top + LANE_HEIGHT / 2); } }
+    context.fillStyle = colour("ink"); context.fillText(node, 2, nodeToY(node) + 4, LABEL_WIDTH - 8);
   }
-  for (const [index, leader, logged, synced] of data.entries) if (synced > view.from && logged < view.to) box(logged, synced, y(leader) + 16, 6, "disk");
-  for (const [, node, began, ended, entry] of data.writes) if (ended > view.from && began < view.to) box(began, ended, y(node) + 24, 6, entry ? "client" : "failed");
-  // Messages are sorted by when they were sent, and few are under way for long.
-  const begin = firstAfter(messages, view.from - 3, "sent"), end = firstAfter(messages, view.to, "sent");
-  const seen = messages.slice(begin, end).filter((m) => (m.received || m.sent) >= view.from);
-  const crowded = seen.length > MANY;
-  brush.save(); brush.beginPath(); brush.rect(LEFT, HEAD, width, height); brush.clip();
-  for (const m of seen) {
-    if (crowded && !rare(m)) continue;
-    if (m.kind === "answer" && m.fsync && m.last) box(m.sent - m.fsync, m.sent, y(m.source) + 16, 6, "disk");
-    brush.strokeStyle = colour(ELECTION.has(m.kind) ? "vote" : m.kind === "state" || (m.kind === "append" && m.last >= m.first) ? "append" : "answer");
-    brush.setLineDash(m.received ? [] : [3, 4]);
-    const [fromX, fromY, toX, toY] = ends(m);
-    brush.lineWidth = list[shown]?.message === m ? 4 : 1;
-    brush.beginPath(); brush.moveTo(fromX, fromY); brush.lineTo(toX, toY); brush.stroke();
+  for (const [index, leader, logged, synced] of data.entries) if (synced > view.from && logged < view.to) fillSpan(logged, synced, nodeToY(leader) + 16, 6, "disk");
+  for (const [, node, began, ended, entry] of data.writes) if (ended > view.from && began < view.to) fillSpan(began, ended, nodeToY(node) + 24, 6, entry ? "client" : "failed");
+  // Messages are sorted by send time, and few stay in flight for more than three seconds.
+  const begin = lowerBound(messages, view.from - 3, "sent"), end = lowerBound(messages, view.to, "sent");
+  const visible = messages.slice(begin, end).filter((message) => (message.received || message.sent) >= view.from);
+  const crowded = visible.length > MAX_DRAWN_MESSAGES;
+  context.save(); context.beginPath(); context.rect(LABEL_WIDTH, AXIS_HEIGHT, width, height); context.clip();
+  for (const message of visible) {
+    if (crowded && !isAlwaysDrawn(message)) continue;
+    if (message.kind === "answer" && message.fsync && message.last) fillSpan(message.sent - message.fsync, message.sent, nodeToY(message.source) + 16, 6, "disk");
+    context.strokeStyle = colour(ELECTION_KINDS.has(message.kind) ? "vote" : message.kind === "state" || (message.kind === "append" && message.last >= message.first) ? "append" : "answer");
+    context.setLineDash(message.received ? [] : [3, 4]);
+    const [fromX, fromY, toX, toY] = messageEndpoints(message);
+    context.lineWidth = listedEvents[selectedIndex]?.message === message ? 4 : 1;
+    context.beginPath(); context.moveTo(fromX, fromY); context.lineTo(toX, toY); context.stroke();
   }
-  drawn = crowded ? seen.filter(rare) : seen;
-  brush.restore();
+  drawnMessages = crowded ? visible.filter(isAlwaysDrawn) : visible;
+  context.restore();
   const step = 10 ** Math.floor(Math.log10((view.to - view.from) / 4)), ticks = Math.floor((view.to - view.from) / step) > 12 ? step * 5 : step;
-  brush.fillStyle = colour("soft");
+  context.fillStyle = colour("soft");
   for (let at = Math.ceil(view.from / ticks) * ticks; at <= view.to; at += ticks) {
     const digits = Math.max(0, -Math.floor(Math.log10(ticks) + 1e-9));
-    brush.fillRect(x(at), HEAD - 5, 1, 5); brush.fillText(`${at.toFixed(digits)} s`, Math.min(x(at) + 3, width - 45), HEAD - 8);
+    context.fillRect(timeToX(at), AXIS_HEIGHT - 5, 1, 5); context.fillText(`${at.toFixed(digits)} s`, Math.min(timeToX(at) + 3, width - 45), AXIS_HEIGHT - 8);
   }
-  brush.fillStyle = colour("cursor"); brush.fillRect(x(now) - 1, 0, 2, height);
+  context.fillStyle = colour("cursor"); context.fillRect(timeToX(cursorTime) - 1, 0, 2, height);
   $("hint").textContent = (crowded ? "Enlarge to see all messages: these are only those of elections, and copies of all data. " : "") + (data.every > 1 ? `This run was so busy that only one of ${data.every} entries is shown.` : "");
 }
 
-// The list of events, and the nodes at this moment
+// The event list, and the state of the nodes at the cursor.
 
-let shown = -1, pending = false;
-const inList = () => ($("quiet").checked ? events.filter((event) => !event.quiet) : events);
-let list = inList();
+let selectedIndex = -1, redrawPending = false;
+const filterEvents = () => ($("quiet").checked ? events.filter((event) => !event.quiet) : events);
+let listedEvents = filterEvents();
 
-function show(index) {
-  const from = Math.max(0, index - 12), items = list.slice(from, from + 60).map((event, offset) => {
+function renderEventList(index) {
+  const from = Math.max(0, index - 12), items = listedEvents.slice(from, from + 60).map((event, offset) => {
     const item = document.createElement("li"), button = document.createElement("button"), when = document.createElement("time"), text = document.createElement("span");
     when.textContent = `${event.at.toFixed(4)} s`; text.textContent = event.text;
-    button.append(when, text); button.onclick = () => choose(from + offset);
+    button.append(when, text); button.onclick = () => selectEvent(from + offset);
     if (from + offset === index) button.setAttribute("aria-current", "true");
     item.append(button);
     return item;
@@ -190,119 +192,121 @@ function show(index) {
   $("events").replaceChildren(...items);
   const current = $("events").querySelector("[aria-current]");
   if (current) $("events").scrollTop = current.offsetTop - $("events").offsetTop - 120;
-  const event = list[index];
+  const event = listedEvents[index];
   if (!event) return;
   const rule = data.rules[event.rule];
   $("rule").textContent = rule.text;
   $("source").hidden = false; $("source").href = rule.source; $("source").textContent = `Raft, section ${rule.section}`;
 }
 
-function moment() {
-  $("now").textContent = `${now.toFixed(4)} s`;
+function renderNodeStates() {
+  $("now").textContent = `${cursorTime.toFixed(4)} s`;
   const rows = NODES.map((node) => {
-    const piece = roles.get(node).findLast((each) => each.at <= now) || roles.get(node)[0];
-    const gone = away.find((each) => each.node === node && each.since <= now && now < each.until);
-    let has = 0, commits = 0;
-    for (let at = firstAfter(messages, now + 1e-9, "sent") - 1, left = 4000; at >= 0 && left && !(has && commits); at--, left--) {
-      const m = messages[at];
-      if (!has && m.source === node && (m.kind === "append" || (m.kind === "answer" && m.yes))) has = m.last;
-      if (!commits && m.kind === "append" && (m.source === node || (m.target === node && m.received && m.received <= now))) commits = m.commit;
+    const span = roles.get(node).findLast((item) => item.at <= cursorTime) || roles.get(node)[0];
+    const outage = outages.find((item) => item.node === node && item.since <= cursorTime && cursorTime < item.until);
+    let lastIndex = 0, commitIndex = 0;
+    for (let at = lowerBound(messages, cursorTime + 1e-9, "sent") - 1, remaining = 4000; at >= 0 && remaining && !(lastIndex && commitIndex); at--, remaining--) {
+      const message = messages[at];
+      if (!lastIndex && message.source === node && (message.kind === "append" || (message.kind === "answer" && message.yes))) lastIndex = message.last;
+      if (!commitIndex && message.kind === "append" && (message.source === node || (message.target === node && message.received && message.received <= cursorTime))) commitIndex = message.commit;
     }
-    return [node, gone ? gone.what : `${piece.role} in term ${piece.term}`, has ? `log: ${has}` : "", commits ? `committed: ${commits}` : ""];
+    return [node, outage ? outage.what : `${span.role} in term ${span.term}`, lastIndex ? `log: ${lastIndex}` : "", commitIndex ? `committed: ${commitIndex}` : ""];
   });
-  table($("nodes"), rows);
+  renderTable($("nodes"), rows);
 }
 
-function table(element, rows) {
+function renderTable(element, rows) {
   element.replaceChildren(...rows.map((row) => { const line = document.createElement("tr"); line.append(...row.map((text) => { const cell = document.createElement("td"); cell.textContent = text; return cell; })); return line; }));
 }
 
-function refresh() {
-  if (pending) return;
-  pending = true;
-  requestAnimationFrame(() => { pending = false; draw(); moment(); });
+function scheduleRedraw() {
+  if (redrawPending) return;
+  redrawPending = true;
+  requestAnimationFrame(() => { redrawPending = false; draw(); renderNodeStates(); });
 }
 
-function move(at) {
-  now = Math.min(Math.max(at, 0), END);
-  const wide = view.to - view.from;
-  if (now < view.from || now > view.to) { view.from = Math.min(Math.max(now - wide / 5, 0), END - wide); view.to = view.from + wide; }
-  refresh();
+function moveCursor(at) {
+  cursorTime = Math.min(Math.max(at, 0), END_SECONDS);
+  const duration = view.to - view.from;
+  if (cursorTime < view.from || cursorTime > view.to) { view.from = Math.min(Math.max(cursorTime - duration / 5, 0), END_SECONDS - duration); view.to = view.from + duration; }
+  scheduleRedraw();
 }
 
-function choose(index) {
-  if (!list.length) return;
-  shown = Math.min(Math.max(index, 0), list.length - 1);
-  move(list[shown].at);
-  show(shown);
+function selectEvent(index) {
+  if (!listedEvents.length) return;
+  selectedIndex = Math.min(Math.max(index, 0), listedEvents.length - 1);
+  moveCursor(listedEvents[selectedIndex].at);
+  renderEventList(selectedIndex);
 }
 
-function pick(left, top) {
-  // The message at this place, or otherwise the next event.
-  let best = null, least = 7;
-  for (const m of drawn) {
-    const [fromX, fromY, toX, toY] = ends(m), [wide, tall] = [toX - fromX, toY - fromY];
-    const part = Math.min(Math.max(((left - fromX) * wide + (top - fromY) * tall) / (wide ** 2 + tall ** 2), 0), 1);
-    const away = Math.hypot(left - fromX - part * wide, top - fromY - part * tall);
-    if (away < least) [best, least] = [m, away];
+function selectAtPoint(left, top) {
+  // Select the message nearest to the click, or else the next event in time.
+  let nearest = null, minDistance = 7;
+  for (const message of drawnMessages) {
+    const [fromX, fromY, toX, toY] = messageEndpoints(message), [dx, dy] = [toX - fromX, toY - fromY];
+    const fraction = Math.min(Math.max(((left - fromX) * dx + (top - fromY) * dy) / (dx ** 2 + dy ** 2), 0), 1);
+    const distance = Math.hypot(left - fromX - fraction * dx, top - fromY - fraction * dy);
+    if (distance < minDistance) [nearest, minDistance] = [message, distance];
   }
-  let index = best ? list.findIndex((event) => event.message === best) : firstAfter(list, time(left), "at");
-  if (index < 0) { // it is one of those that the list leaves out
-    $("quiet").checked = false; list = inList();
-    index = list.findIndex((event) => event.message === best);
+  let index = nearest ? listedEvents.findIndex((event) => event.message === nearest) : lowerBound(listedEvents, xToTime(left), "at");
+  if (index < 0) { // the filter hides this message, so turn it off
+    $("quiet").checked = false; listedEvents = filterEvents();
+    index = listedEvents.findIndex((event) => event.message === nearest);
   }
-  choose(index);
+  selectEvent(index);
 }
 
-function zoom(factor, around = now) {
-  const wide = Math.min(Math.max((view.to - view.from) * factor, 0.0005), END), part = (around - view.from) / (view.to - view.from);
-  view.from = Math.min(Math.max(around - wide * (part >= 0 && part <= 1 ? part : 0.5), 0), END - wide);
-  view.to = view.from + wide;
-  refresh();
+/** Scale the visible time range by `factor`, keeping the time `around` at the same position. */
+function zoom(factor, around = cursorTime) {
+  const duration = Math.min(Math.max((view.to - view.from) * factor, 0.0005), END_SECONDS), fraction = (around - view.from) / (view.to - view.from);
+  view.from = Math.min(Math.max(around - duration * (fraction >= 0 && fraction <= 1 ? fraction : 0.5), 0), END_SECONDS - duration);
+  view.to = view.from + duration;
+  scheduleRedraw();
 }
 
-function play() {
-  playing = playing ? 0 : 1; last = performance.now();
+function togglePlayback() {
+  playing = playing ? 0 : 1; lastFrameTime = performance.now();
   $("play").textContent = playing ? "Stop" : "Play";
-  if (playing) { if (now >= END) now = 0; requestAnimationFrame(tick); }
+  if (playing) { if (cursorTime >= END_SECONDS) cursorTime = 0; requestAnimationFrame(tick); }
 }
 
+/** Advance playback by one animation frame. */
 function tick(clock) {
   if (!playing) return;
-  move(now + ((clock - last) / 1000) * Number($("speed").value)); last = clock;
-  const index = firstAfter(list, now, "at") - 1;
-  if (index >= 0 && index !== shown) { shown = index; show(index); }
-  if (now >= END) play(); else requestAnimationFrame(tick);
+  moveCursor(cursorTime + ((clock - lastFrameTime) / 1000) * Number($("speed").value)); lastFrameTime = clock;
+  const index = lowerBound(listedEvents, cursorTime, "at") - 1;
+  if (index >= 0 && index !== selectedIndex) { selectedIndex = index; renderEventList(index); }
+  if (cursorTime >= END_SECONDS) togglePlayback(); else requestAnimationFrame(tick);
 }
 
-$("play").onclick = play;
-$("next").onclick = () => choose(shown + 1);
-$("back").onclick = () => choose(shown - 1);
+$("play").onclick = togglePlayback;
+$("next").onclick = () => selectEvent(selectedIndex + 1);
+$("back").onclick = () => selectEvent(selectedIndex - 1);
 $("larger").onclick = () => zoom(0.5);
 $("smaller").onclick = () => zoom(2);
-$("whole").onclick = () => { view.from = 0; view.to = END; refresh(); };
-$("quiet").onchange = () => { list = inList(); choose(firstAfter(list, now, "at")); };
-canvas.onwheel = (event) => { event.preventDefault(); zoom(event.deltaY > 0 ? 1.25 : 0.8, time(event.offsetX)); };
-let grabbed = null;
-canvas.onpointerdown = (event) => { grabbed = { x: event.offsetX, from: view.from, moved: false }; canvas.setPointerCapture(event.pointerId); };
+$("whole").onclick = () => { view.from = 0; view.to = END_SECONDS; scheduleRedraw(); };
+$("quiet").onchange = () => { listedEvents = filterEvents(); selectEvent(lowerBound(listedEvents, cursorTime, "at")); };
+canvas.onwheel = (event) => { event.preventDefault(); zoom(event.deltaY > 0 ? 1.25 : 0.8, xToTime(event.offsetX)); };
+let drag = null;
+canvas.onpointerdown = (event) => { drag = { x: event.offsetX, from: view.from, moved: false }; canvas.setPointerCapture(event.pointerId); };
 canvas.onpointermove = (event) => {
-  if (!grabbed) return;
-  const wide = view.to - view.from, by = ((grabbed.x - event.offsetX) / (canvas.clientWidth - LEFT)) * wide;
-  grabbed.moved = grabbed.moved || Math.abs(event.offsetX - grabbed.x) > 3;
-  if (grabbed.moved) { view.from = Math.min(Math.max(grabbed.from + by, 0), END - wide); view.to = view.from + wide; refresh(); }
+  if (!drag) return;
+  const duration = view.to - view.from, shift = ((drag.x - event.offsetX) / (canvas.clientWidth - LABEL_WIDTH)) * duration;
+  drag.moved = drag.moved || Math.abs(event.offsetX - drag.x) > 3;
+  if (drag.moved) { view.from = Math.min(Math.max(drag.from + shift, 0), END_SECONDS - duration); view.to = view.from + duration; scheduleRedraw(); }
 };
-canvas.onpointerup = (event) => { if (grabbed && !grabbed.moved) pick(event.offsetX, event.offsetY); grabbed = null; };
-const KEYS = { " ": play, ArrowRight: $("next").onclick, ArrowLeft: $("back").onclick, "+": $("larger").onclick, "-": $("smaller").onclick, 0: $("whole").onclick };
+canvas.onpointerup = (event) => { if (drag && !drag.moved) selectAtPoint(event.offsetX, event.offsetY); drag = null; };
+const KEY_BINDINGS = { " ": togglePlayback, ArrowRight: $("next").onclick, ArrowLeft: $("back").onclick, "+": $("larger").onclick, "-": $("smaller").onclick, 0: $("whole").onclick };
 addEventListener("keydown", (event) => {
   if (event.target.closest("button, select, input, a, summary") || event.ctrlKey || event.metaKey || event.altKey) return;
-  if (KEYS[event.key]) { event.preventDefault(); KEYS[event.key](); }
+  if (KEY_BINDINGS[event.key]) { event.preventDefault(); KEY_BINDINGS[event.key](); }
 });
-addEventListener("resize", refresh);
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { colours.clear(); refresh(); });
+addEventListener("resize", scheduleRedraw);
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { colours.clear(); scheduleRedraw(); });
 
 $("title").textContent = data.title;
-$("measures").replaceChildren(...data.measures.map(([name, value, text]) => { const each = document.createElement("span"), figure = document.createElement("b"); figure.textContent = value; each.title = text; each.append(`${name} `, figure); return each; }));
+$("measures").replaceChildren(...data.measures.map(([name, value, text]) => { const item = document.createElement("span"), figure = document.createElement("b"); figure.textContent = value; item.title = text; item.append(`${name} `, figure); return item; }));
 $("wrong").textContent = data.wrong.join("\n");
 $("experiment").textContent = data.experiment;
-table($("settings"), data.settings);
-choose(firstAfter(list, data.faults.length ? data.faults[0][0] : 0, "at"));
+renderTable($("settings"), data.settings);
+selectEvent(lowerBound(listedEvents, data.faults.length ? data.faults[0][0] : 0, "at"));

@@ -1,4 +1,4 @@
-// The fixture for node:test. One server runs for each test file, and every test finds it like new.
+// The fixture for node:test. Each test file gets one server, which is reset after every test.
 
 import { after, afterEach } from "node:test";
 import { Server } from "./server.js";

@@ -1,4 +1,4 @@
-// A dev server for tests, in any test framework. server.d.ts describes its methods.
+// A dev server for tests, usable with any test framework. server.d.ts documents its methods.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,51 +14,51 @@ export class Server {
 
   static async start(...flags) {
     const server = new Server();
-    const folder = mkdtempSync(join(tmpdir(), "caveau-"));
+    const directory = mkdtempSync(join(tmpdir(), "caveau-"));
     try {
-      await server.#start(join(folder, "server.json"), flags);
+      await server.#start(join(directory, "server.json"), flags);
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
     return server;
   }
 
   async #start(file, flags) {
-    const own = ["-dev-control", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token", `-dev-cluster-json=${file}`];
-    const child = (this.#process = spawn("caveau", ["server", "-dev", ...own, ...flags]));
-    let problem = "";
+    const defaultFlags = ["-dev-control", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token", `-dev-cluster-json=${file}`];
+    const child = (this.#process = spawn("caveau", ["server", "-dev", ...defaultFlags, ...flags]));
+    let startError = "";
     child.on("error", (error) => {
-      problem = error.code === "ENOENT" ? "the program caveau is not in the PATH: install it first" : error.message;
+      startError = error.code === "ENOENT" ? "the program caveau is not in the PATH: install it first" : error.message;
     });
-    child.on("close", () => (problem ||= `the server did not start:\n${this.log}`));
+    child.on("close", () => (startError ||= `the server did not start:\n${this.log}`));
     for (const output of [child.stdout, child.stderr]) output.on("data", (text) => (this.log += text));
     while (!existsSync(file)) {
-      if (problem) throw new Error(problem);
+      if (startError) throw new Error(startError);
       await setTimeout(5);
     }
     const { nodes, root_token } = JSON.parse(readFileSync(file));
     this.address = nodes[0].api_address;
     this.token = root_token;
     this.environment = { VAULT_ADDR: this.address, VAULT_TOKEN: this.token };
-    // Nothing here keeps a test run alive. The server ends when this process does, because that closes its input.
-    for (const each of [child, child.stdin, child.stdout, child.stderr]) each.unref();
+    // Do not keep the test process alive. The server exits with it, because its stdin is closed.
+    for (const item of [child, child.stdin, child.stdout, child.stderr]) item.unref();
   }
 
   async request(method, path, body) {
-    const answer = await fetch(`${this.address}/v1/${path}`, {
+    const response = await fetch(`${this.address}/v1/${path}`, {
       method,
       body: JSON.stringify(body),
       headers: { "X-Vault-Token": this.token },
     });
-    const text = await answer.text();
-    if (!answer.ok) throw new Error(`${path}: ${answer.status} ${text}`);
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${path}: ${response.status} ${text}`);
     return text ? JSON.parse(text) : null;
   }
 
   async seed(secrets) {
     const mounts = (await this.request("GET", "sys/mounts")).data;
     for (const [path, data] of Object.entries(secrets)) {
-      const mount = Object.keys(mounts).find((each) => path.startsWith(each));
+      const mount = Object.keys(mounts).find((item) => path.startsWith(item));
       if (!mount) throw new Error(`there is no mount for ${path}: enable it first`);
       const versioned = mounts[mount].options?.version === "2";
       const name = versioned ? `${mount}data/${path.slice(mount.length)}` : path;
@@ -72,7 +72,7 @@ export class Server {
   failing = ({ status = 503, path = "*", times }, work) => this.#faulty({ status, path, times }, work);
   slow = ({ seconds, path = "*", times }, work) => this.#faulty({ delay: seconds, path, times }, work);
 
-  // Faults can be nested, and then all apply. null leaves one as it is.
+  // Run `work` with a fault injected. Faults can be nested; null tells the server to keep an outer fault unchanged.
   async #faulty(fault, work) {
     const outer = Array(this.#faults).fill(null);
     await this.request("POST", "sys/dev/fail", [...outer, fault]);

@@ -1,4 +1,4 @@
-// Requests to the server's API, with the token and the namespace of this browser tab.
+// HTTP client for the Vault API. Requests use the token and namespace of the current session.
 
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
@@ -6,27 +6,27 @@ import { session } from "./session";
 
 export type Data = Record<string, unknown>;
 
-export interface Answer<T = Data> {
+export interface ApiResponse<T = Data> {
   data: T;
   auth?: Data;
-  /** For how many seconds it is valid, if it has a lease. */
-  lease?: number;
-  /** Where the answer is, if it was to be wrapped. */
-  wrapped?: Wrapped;
+  /** The lease duration, if the response has a lease. */
+  leaseSeconds?: number;
+  /** Set if the response is wrapped. */
+  wrapInfo?: WrapInfo;
   warnings: string[];
-  /** Whether JavaScript cannot represent a number in the answer exactly, so that it must not be written back. */
-  inexact: boolean;
+  /** Whether the response has a number that JavaScript would round. Such data must not be written back. */
+  hasLossyNumbers: boolean;
 }
 
-/** A token that fetches an answer once. */
-export interface Wrapped {
+/** A single-use response-wrapping token. */
+export interface WrapInfo {
   token: string;
   accessor: string;
-  /** The seconds until it ends. */
+  /** In seconds. */
   ttl: number;
 }
 
-/** ``status``: 0 if no answer came. ``operation`` and ``path`` are those of the request, as in policies. */
+/** A failed request. `status` is 0 for a network error. `operation` and `path` are as in ACL policies. */
 export class ApiError extends Error {
   constructor(
     readonly status: number,
@@ -36,208 +36,236 @@ export class ApiError extends Error {
     readonly data: Data,
   ) {
     super(
-      errors.map(inPlainWords).join("; ") ||
+      errors.map(formatServerError).join("; ") ||
         (status === 404 ? "Nothing was found here." : `The server answered with status ${status}.`),
     );
   }
 }
 
-const inPlainWords = (error: string): string =>
-  error === "Vault is sealed" ? "The server is sealed. Try again when somebody has opened it." : withoutFrame(error);
+const formatServerError = (error: string): string =>
+  error === "Vault is sealed"
+    ? "The server is sealed. Try again when somebody has opened it."
+    : flattenMultiError(error);
 
-/** Others have to approve a request before the server carries it out. ``accessor``: of its wrapping token. */
-export class Unapproved extends Error {
+/** A control group must approve the request first. `accessor` is that of the request's wrapping token. */
+export class ApprovalRequiredError extends Error {
   constructor(readonly accessor: string) {
     super("Somebody else has to approve this first.");
   }
 }
 
-/** Some errors are lists: "1 error occurred:", and a line that begins with an asterisk for each. */
-function withoutFrame(error: string): string {
-  const listed = [...error.matchAll(/^\s*\* (.+)$/gm)].map((line) => line[1]);
-  return listed.length ? listed.join("; ") : error;
+/** Join the items of a Go multierror ("1 error occurred:", then one "* item" per line). Other text is unchanged. */
+function flattenMultiError(error: string): string {
+  const messages = [...error.matchAll(/^\s*\* (.+)$/gm)].map((line) => line[1]);
+  return messages.length ? messages.join("; ") : error;
 }
 
-/** A path with its segments encoded. Slashes stay. */
-export const encoded = (path: string): string => path.split("/").map(encodeURIComponent).join("/");
+/** URL-encode each segment of a path, keeping the slashes. */
+export const encodePath = (path: string): string => path.split("/").map(encodeURIComponent).join("/");
 
 const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
 
-/** ``exact``: whether a number that JavaScript would round becomes an object, which ``JSON.stringify`` writes exactly. */
-function parse(text: string, exact: boolean): { value: Data; inexact: boolean } {
-  let inexact = false;
-  const check = (_: string, value: unknown, context?: { source?: string }): unknown => {
+/**
+ * Parse JSON and report whether JavaScript would round a number in it. With `exact`, such numbers become `JSON.rawJSON`
+ * objects (if the browser has them), which `JSON.stringify` writes back unchanged.
+ */
+function parseJson(text: string, exact: boolean): { value: Data; hasLossyNumbers: boolean } {
+  let hasLossyNumbers = false;
+  const reviver = (_: string, value: unknown, context?: { source?: string }): unknown => {
     if (typeof value !== "number" || context?.source === undefined || String(value) === context.source) return value;
-    inexact = true;
+    hasLossyNumbers = true;
     return exact && rawJSON ? rawJSON(context.source) : value;
   };
-  return { value: JSON.parse(text, check as (key: string, value: unknown) => unknown) as Data, inexact };
+  return { value: JSON.parse(text, reviver as (key: string, value: unknown) => unknown) as Data, hasLossyNumbers };
 }
 
-/** Parse JSON that will be sent to the server. Raises an error if this browser would round a number in it. */
-export function parseExactly(text: string): unknown {
-  const { value, inexact } = parse(text, true);
-  if (inexact && !rawJSON) throw new Error("Your browser would round a number in it.");
+/** Parse JSON that will be sent to the server. Throws if this browser would round a number in it. */
+export function parseJsonLossless(text: string): unknown {
+  const { value, hasLossyNumbers } = parseJson(text, true);
+  if (hasLossyNumbers && !rawJSON) throw new Error("Your browser would round a number in it.");
   return value;
 }
 
-function operation(method: string, path: string): string {
+/** Map an HTTP method and path to the operation name that ACL policies use. */
+function aclOperation(method: string, path: string): string {
   if (method === "GET") return /[?&]list=true/.test(path) ? "list" : /[?&]scan=true/.test(path) ? "scan" : "read";
   return method === "DELETE" ? "delete" : "update";
 }
 
-/** Browsers remove such parts of a path, so that the request would be about something else. */
-const hasDots = (path: string): boolean => /(^|\/)\.\.?(\/|\?|$)/.test(path);
+/** Detect "." and ".." segments. Browsers normalize them away, so the request would reach a different path. */
+const hasDotSegments = (path: string): boolean => /(^|\/)\.\.?(\/|\?|$)/.test(path);
 
-interface Options {
+interface RequestOptions {
   token?: string;
   namespace?: string;
-  /** See ``parse``. */
+  /** Preserve numbers that JavaScript would round; see `parseJson`. */
   exact?: boolean;
-  /** Wrap the answer: how long its token lives, such as 1h. */
-  wrap?: string;
+  /** Request response wrapping with this TTL, such as 1h. */
+  wrapTtl?: string;
 }
 
-/** When to send a request again whose answer did not come. Phones lose requests when they change the network. */
-const AGAIN_MILLISECONDS = 300;
+/** The delay before the single retry after a network error. Phones drop requests when they switch networks. */
+const RETRY_DELAY_MS = 300;
 
-/** Whether it does no harm if the server gets a request twice. */
-const isRepeatable = (method: string, path: string): boolean => method === "GET" || path === "sys/capabilities-self";
+/** Check whether a request is safe to retry. */
+const isIdempotent = (method: string, path: string): boolean => method === "GET" || path === "sys/capabilities-self";
 
-/** Send a request. Raises ApiError unless it succeeds. */
-async function send(method: string, path: string, body?: Data | Blob, options: Options = {}): Promise<Response> {
-  if (hasDots(path)) throw new Error("No part of a name may be “.” or “..”.");
+/** Send a request, retrying idempotent ones once after a network error. Throws ApiError unless the status is 2xx. */
+async function send(method: string, path: string, body?: Data | Blob, options: RequestOptions = {}): Promise<Response> {
+  if (hasDotSegments(path)) throw new Error("No part of a name may be “.” or “..”.");
   const headers: Record<string, string> = { "X-Vault-Request": "true" };
   const token = options.token ?? session.token;
   const namespace = options.namespace ?? session.namespace;
   if (token) headers["X-Vault-Token"] = token;
   if (namespace) headers["X-Vault-Namespace"] = namespace;
-  if (options.wrap) headers["X-Vault-Wrap-TTL"] = options.wrap;
+  if (options.wrapTtl) headers["X-Vault-Wrap-TTL"] = options.wrapTtl;
   const isFile = body instanceof Blob;
-  const json = method === "PATCH" ? "application/merge-patch+json" : "application/json";
-  if (body) headers["Content-Type"] = isFile ? "application/octet-stream" : json;
+  const jsonContentType = method === "PATCH" ? "application/merge-patch+json" : "application/json";
+  if (body) headers["Content-Type"] = isFile ? "application/octet-stream" : jsonContentType;
   const request: RequestInit = { method, headers, credentials: "omit", redirect: "follow", cache: "no-store" };
   if (body) request.body = isFile ? body : JSON.stringify(body);
-  const plain = decodeURIComponent(path.replace(/\?.*/, ""));
-  const failed = (status: number, errors: string[], data: Data = {}): ApiError =>
-    new ApiError(status, errors, operation(method, path), plain, data);
+  const aclPath = decodeURIComponent(path.replace(/\?.*/, ""));
+  const toApiError = (status: number, errors: string[], data: Data = {}): ApiError =>
+    new ApiError(status, errors, aclOperation(method, path), aclPath, data);
   const attempt = (): Promise<Response> => fetch(`/v1/${path}`, request);
   const response = await attempt()
     .catch(async (error) => {
-      if (!isRepeatable(method, path)) throw error;
-      await new Promise((done) => setTimeout(done, AGAIN_MILLISECONDS));
+      if (!isIdempotent(method, path)) throw error;
+      await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY_MS));
       return attempt();
     })
     .catch(() => {
-      throw failed(0, ["The server cannot be reached. Look at your connection, and try again."]);
+      throw toApiError(0, ["The server cannot be reached. Look at your connection, and try again."]);
     });
   if (response.ok) return response;
   const text = await response.text();
-  const { errors, data, ...others } = text ? parse(text, false).value : {};
-  throw failed(response.status, (errors ?? []) as string[], (data ?? others) as Data);
+  const { errors, data, ...others } = text ? parseJson(text, false).value : {};
+  throw toApiError(response.status, (errors ?? []) as string[], (data ?? others) as Data);
 }
 
-const digest = (value: unknown): string => bytesToHex(sha256(utf8ToBytes(JSON.stringify(value))));
+const sha256Hex = (value: unknown): string => bytesToHex(sha256(utf8ToBytes(JSON.stringify(value))));
 
-/** A request that others have to approve. Whoever sends the same one again gets its answer. */
-interface Held extends Wrapped {
-  /** Its digest, because it may contain secrets. */
+/** A request that awaits control group approval. Repeating the request unwraps its response instead of sending it. */
+interface PendingApproval extends WrapInfo {
+  /** A digest of the request, which is not stored itself because it may contain secrets. */
   request: string;
 }
 
-/** The requests of this login that were held. They outlast the page, because an approval can take a day. */
-const held = (): Held[] => JSON.parse(session.held || "[]") as Held[];
-const release = ({ accessor }: Held): void => {
-  session.held = JSON.stringify(held().filter((each) => each.accessor !== accessor));
+/** Return the session's requests that await approval. They survive reloads, because approval can take a day. */
+const pendingApprovals = (): PendingApproval[] => JSON.parse(session.pendingApprovals || "[]") as PendingApproval[];
+const removePendingApproval = ({ accessor }: PendingApproval): void => {
+  session.pendingApprovals = JSON.stringify(pendingApprovals().filter((approval) => approval.accessor !== accessor));
 };
 
-/** The answer to a request that was held, or null if it has to be sent. Raises Unapproved while others have to approve. */
-async function released(found: Held | undefined, options?: Options): Promise<Response | null> {
-  if (!found) return null;
+/**
+ * Unwrap the response to an approved request. Returns null if there is no pending approval or it has expired, in which
+ * case the caller sends the request. Throws ApprovalRequiredError while approval is outstanding.
+ */
+async function unwrapIfApproved(
+  approval: PendingApproval | undefined,
+  options?: RequestOptions,
+): Promise<Response | null> {
+  if (!approval) return null;
   try {
-    const answer = await send("POST", "sys/wrapping/unwrap", { token: found.token }, options);
-    release(found);
-    return answer;
+    const response = await send("POST", "sys/wrapping/unwrap", { token: approval.token }, options);
+    removePendingApproval(approval);
+    return response;
   } catch (error) {
-    if (isStatus(error, 403) && /further approval/.test((error as Error).message)) throw new Unapproved(found.accessor);
-    if (!isStatus(error, 400)) throw error;
-    release(found); // nobody has approved it in time
+    if (hasStatus(error, 403) && /further approval/.test((error as Error).message))
+      throw new ApprovalRequiredError(approval.accessor);
+    if (!hasStatus(error, 400)) throw error;
+    removePendingApproval(approval); // the wrapping token expired before approval
     return null;
   }
 }
 
-/** Whether others have to approve a request of this login. ``accessor``: as in Unapproved. */
-export const isHeld = (accessor: string): boolean => held().some((each) => each.accessor === accessor);
+/** Check whether this session sent the pending request with this wrapping token accessor. */
+export const isPendingApproval = (accessor: string): boolean =>
+  pendingApprovals().some((approval) => approval.accessor === accessor);
 
-/** Let the server carry out a request of this login that others have approved. */
-export const carryOut = async (accessor: string): Promise<void> =>
-  void (await released(held().find((each) => each.accessor === accessor)));
+/** Execute an approved request of this session by unwrapping its token. The response is discarded. */
+export const executeApprovedRequest = async (accessor: string): Promise<void> =>
+  void (await unwrapIfApproved(pendingApprovals().find((approval) => approval.accessor === accessor)));
 
-export async function ask<T = Data>(method: string, path: string, body?: Data, options?: Options): Promise<Answer<T>> {
-  const all = held();
-  const request = (): string => digest([session.token, session.namespace, method, path, body, options]);
-  const before = all.length ? all.find((each) => each.request === request()) : undefined;
-  const text = await ((await released(before, options)) ?? (await send(method, path, body, options))).text();
-  const { value, inexact } = text ? parse(text, options?.exact ?? false) : { value: {}, inexact: false };
-  const wrapped = (value.wrap_info ?? undefined) as Wrapped | undefined;
-  if (wrapped && !options?.wrap) {
-    session.held = JSON.stringify([...held(), { ...wrapped, request: request() }]);
-    throw new Unapproved(wrapped.accessor);
+/**
+ * Send a request to `/v1/<path>` and parse the response. Throws ApiError if it fails.
+ * If a control group intercepts it, the wrapping token is saved and ApprovalRequiredError is thrown. Repeating the same
+ * call after approval returns the real response.
+ */
+export async function apiRequest<T = Data>(
+  method: string,
+  path: string,
+  body?: Data,
+  options?: RequestOptions,
+): Promise<ApiResponse<T>> {
+  const approvals = pendingApprovals();
+  const requestDigest = (): string => sha256Hex([session.token, session.namespace, method, path, body, options]);
+  const pending = approvals.length ? approvals.find((approval) => approval.request === requestDigest()) : undefined;
+  const text = await ((await unwrapIfApproved(pending, options)) ?? (await send(method, path, body, options))).text();
+  const { value, hasLossyNumbers } = text
+    ? parseJson(text, options?.exact ?? false)
+    : { value: {}, hasLossyNumbers: false };
+  const wrapInfo = (value.wrap_info ?? undefined) as WrapInfo | undefined;
+  if (wrapInfo && !options?.wrapTtl) {
+    session.pendingApprovals = JSON.stringify([...pendingApprovals(), { ...wrapInfo, request: requestDigest() }]);
+    throw new ApprovalRequiredError(wrapInfo.accessor);
   }
-  const whole = "request_id" in value;
+  const hasEnvelope = "request_id" in value;
   return {
-    data: (whole ? (value.data ?? {}) : value) as T,
+    data: (hasEnvelope ? (value.data ?? {}) : value) as T,
     auth: (value.auth ?? undefined) as Data | undefined,
-    lease: value.lease_id ? Number(value.lease_duration) : undefined,
-    wrapped,
+    leaseSeconds: value.lease_id ? Number(value.lease_duration) : undefined,
+    wrapInfo,
     warnings: (value.warnings ?? []) as string[],
-    inexact,
+    hasLossyNumbers,
   };
 }
 
-/** The answer as a file, with its name. Browsers keep large ones on the disk. */
-export async function file(path: string): Promise<File> {
+/** Download a response body as a File, named after its Content-Disposition header. */
+export async function downloadFile(path: string): Promise<File> {
   const response = await send("GET", path);
   const [, name = "download"] = /filename="([^"]+)"/.exec(response.headers.get("Content-Disposition") ?? "") ?? [];
   return new File([await response.blob()], name);
 }
 
-export const upload = async (path: string, content: Blob): Promise<void> => void (await send("POST", path, content));
+export const uploadFile = async (path: string, content: Blob): Promise<void> =>
+  void (await send("POST", path, content));
 
-export const get = async <T = Data>(path: string): Promise<T> => (await ask<T>("GET", path)).data;
+export const get = async <T = Data>(path: string): Promise<T> => (await apiRequest<T>("GET", path)).data;
 export const post = async <T = Data>(path: string, body: Data = {}): Promise<T> =>
-  (await ask<T>("POST", path, body)).data;
-export const remove = async (path: string): Promise<void> => void (await ask("DELETE", path));
+  (await apiRequest<T>("POST", path, body)).data;
+export const remove = async (path: string): Promise<void> => void (await apiRequest("DELETE", path));
 
-/** Whether the server has answered with one of these statuses. */
-export const isStatus = (error: unknown, ...statuses: number[]): boolean =>
+/** Check whether `error` is an ApiError with one of these HTTP statuses. */
+export const hasStatus = (error: unknown, ...statuses: number[]): boolean =>
   error instanceof ApiError && statuses.includes(error.status);
 
-/** ``answer``, or null if the server refuses it, or has nothing. */
-export async function orNothing<T>(answer: Promise<T>): Promise<T | null> {
+/** Await a request, and return null if it fails with a 4xx status. Other errors are rethrown. */
+export async function nullOnClientError<T>(request: Promise<T>): Promise<T | null> {
   try {
-    return await answer;
+    return await request;
   } catch (error) {
     if (error instanceof ApiError && error.status >= 400 && error.status < 500) return null;
     throw error;
   }
 }
 
-/** An answer of a list, whose ``key_info`` describes the names. */
-export interface Listed<T = Data> {
+/** The response to a LIST request. `key_info` has details for each key. */
+export interface ListResponse<T = Data> {
   keys: string[];
   key_info?: Record<string, T>;
 }
 
-export async function listed<T = Data>(path: string, query = "list=true"): Promise<Listed<T>> {
+/** List the keys under a path, with their `key_info`. A 404 yields no keys. */
+export async function listWithInfo<T = Data>(path: string, query = "list=true"): Promise<ListResponse<T>> {
   try {
-    const found = await get<Partial<Listed<T>>>(`${path}?${query}`);
-    return { ...found, keys: found.keys ?? [] };
+    const response = await get<Partial<ListResponse<T>>>(`${path}?${query}`);
+    return { ...response, keys: response.keys ?? [] };
   } catch (error) {
-    if (isStatus(error, 404)) return { keys: [] };
+    if (hasStatus(error, 404)) return { keys: [] };
     throw error;
   }
 }
 
-/** The names below a path. Empty if there are none. */
-export const list = async (path: string): Promise<string[]> => (await listed(path)).keys;
+/** List the keys under a path. A 404 yields an empty array. */
+export const listKeys = async (path: string): Promise<string[]> => (await listWithInfo(path)).keys;

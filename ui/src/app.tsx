@@ -1,98 +1,99 @@
-// What is shown: the first start, the seal, the login, or a page with the menu.
+// Renders the screen for the current state: initialization, unseal, a public link, login, or the main layout.
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { RequiredPasswordChange } from "./account/required-password-change";
 import { get } from "./api";
-import { FirstPassword } from "./account/first-password";
-import { TRUST } from "./authorities/trust";
-import { TrustHere } from "./authorities/trust-here";
-import { wish } from "./login/application";
-import { INVITATION } from "./login/invitation";
-import { Invited, WrappedInvitation } from "./login/invited";
-import { Login } from "./login/login";
-import { finishOidc, isCallback } from "./login/oidc";
-import { person } from "./login/same-person";
-import { prolongInUse } from "./login/prolong";
-import { ToApplication } from "./login/to-application";
-import type { Waiting } from "./login/waiting";
+import { QueryError } from "./components/query-result";
+import { useQuery } from "./components/use-query";
+import { Toast } from "./components/toast";
+import { InitializePage } from "./dashboard/initialize";
+import type { SealStatus } from "./dashboard/seal-status";
+import { UnsealPage } from "./dashboard/unseal";
+import { AuthorizePage } from "./login/authorize-page";
+import { INVITATION_ROUTE } from "./login/invitation";
+import { InvitationPage, LegacyInvitationPage } from "./login/invitation-page";
+import { LoginPage } from "./login/login";
+import type { PendingMfaLogin } from "./login/login-response";
+import { finishOidcLogin, isOidcCallback } from "./login/oidc";
+import { currentAuthorizationRequest } from "./login/oidc-provider";
+import { renewWhileActive } from "./login/token-renewal";
+import { fetchUserKey } from "./login/user-key";
 import { Menu } from "./menu";
 import { Page } from "./page";
-import { NotLoaded, useLoaded } from "./parts/loaded";
-import { Toast } from "./parts/toast";
-import { go, isTyping, usePlace } from "./place";
+import { TRUST_ROUTE } from "./pki/trust-instructions";
+import { TrustCaPage } from "./pki/trust-page";
+import { hasUnsavedInput, navigate, useRoute } from "./router";
 import { session } from "./session";
-import { INVITED, OPEN } from "./share/one-time";
-import { Opened } from "./share/opened";
-import { FirstStart } from "./start/first-start";
-import type { SealStatus } from "./start/status";
-import { Unseal } from "./start/unseal";
+import { LEGACY_INVITATION_ROUTE, OPEN_LINK_ROUTE } from "./share/one-time-link";
+import { OpenLinkPage } from "./share/open-link-page";
 
 export function App(): JSX.Element {
-  const { page, path } = usePlace();
+  const { page, path } = useRoute();
   const [loggedIn, setLoggedIn] = useState(Boolean(session.token));
-  /** Whether the page stays after the end of a session, hidden, for who has typed something there. */
-  const [kept, setKept] = useState(false);
-  const [mustChange, setMustChange] = useState(session.mustChangePassword);
-  const [user, setUser] = useState("");
-  const app = useRef<HTMLDivElement>(null);
-  const [reason, setReason] = useState("");
-  const [waiting, setWaiting] = useState<Waiting | null>(null);
-  const [returning, setReturning] = useState(isCallback());
-  const status = useLoaded(() => get<SealStatus>("sys/seal-status"), []);
+  /** Keeps the page mounted but hidden after the session expires, so that unsaved input survives the next login. */
+  const [keepMounted, setKeepMounted] = useState(false);
+  const [mustChangePassword, setMustChangePassword] = useState(session.mustChangePassword);
+  const [userKey, setUserKey] = useState("");
+  const appRef = useRef<HTMLDivElement>(null);
+  const [logoutReason, setLogoutReason] = useState("");
+  const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
+  const [inOidcCallback, setInOidcCallback] = useState(isOidcCallback());
+  const sealStatus = useQuery(() => get<SealStatus>("sys/seal-status"), []);
   useEffect(() => {
-    let now = session.token ? person() : Promise.resolve("");
-    return session.watch(async (why) => {
-      setReason(why);
-      setWaiting(null); // that login is complete, or over
-      setMustChange(session.mustChangePassword);
+    let currentUser = session.token ? fetchUserKey() : Promise.resolve("");
+    return session.subscribe(async (reason) => {
+      setLogoutReason(reason);
+      setPendingMfa(null); // the pending login has completed or was abandoned
+      setMustChangePassword(session.mustChangePassword);
       if (!session.token) {
-        setKept(Boolean(why && isTyping()));
+        setKeepMounted(Boolean(reason && hasUnsavedInput()));
         return setLoggedIn(false);
       }
-      const before = now;
-      now = person();
-      if ((await now) !== (await before)) {
-        if (await before) go("start"); // somebody else may not see this place
-        setUser(await now); // and gets a new page
+      const previousUser = currentUser;
+      currentUser = fetchUserKey();
+      if ((await currentUser) !== (await previousUser)) {
+        if (await previousUser) navigate("start"); // the new user may not have access to this route
+        setUserKey(await currentUser); // remounts the page, discarding the previous user's input
       }
       setLoggedIn(true);
     });
   }, []);
-  useEffect(() => (loggedIn ? prolongInUse() : undefined), [loggedIn]);
+  useEffect(() => (loggedIn ? renewWhileActive() : undefined), [loggedIn]);
   useEffect(() => {
-    if (returning) {
-      finishOidc()
-        .then(setWaiting, (error: Error) => setReason(error.message))
-        .finally(() => setReturning(false));
+    if (inOidcCallback) {
+      finishOidcLogin()
+        .then(setPendingMfa, (error: Error) => setLogoutReason(error.message))
+        .finally(() => setInOidcCallback(false));
     }
   }, []);
-  if (page === TRUST) return <TrustHere mount={path} />;
-  if (status.error) {
+  if (page === TRUST_ROUTE) return <TrustCaPage mount={path} />;
+  if (sealStatus.error) {
     return (
       <main class="narrow">
-        <NotLoaded error={status.error} />
+        <QueryError error={sealStatus.error} />
       </main>
     );
   }
-  if (!status.value || returning)
+  if (!sealStatus.value || inOidcCallback)
     return (
       <main class="narrow loading">
         <p role="status">Loading…</p>
       </main>
     );
-  if (!status.value.initialized) return <FirstStart status={status.value} done={status.reload} />;
-  if (status.value.sealed) return <Unseal status={status.value} reload={status.reload} />;
-  if (page === OPEN) return <Opened key={path} path={path} />;
-  if (page === INVITATION) return <Invited key={path} path={path} />;
-  if (page === INVITED) return <WrappedInvitation key={path} path={path} />;
-  if (loggedIn && mustChange) return <FirstPassword />;
-  const application = wish();
-  if (application && loggedIn) return <ToApplication wish={application} />;
+  if (!sealStatus.value.initialized) return <InitializePage status={sealStatus.value} onDone={sealStatus.reload} />;
+  if (sealStatus.value.sealed) return <UnsealPage status={sealStatus.value} reload={sealStatus.reload} />;
+  if (page === OPEN_LINK_ROUTE) return <OpenLinkPage key={path} path={path} />;
+  if (page === INVITATION_ROUTE) return <InvitationPage key={path} path={path} />;
+  if (page === LEGACY_INVITATION_ROUTE) return <LegacyInvitationPage key={path} path={path} />;
+  if (loggedIn && mustChangePassword) return <RequiredPasswordChange />;
+  const authorizationRequest = currentAuthorizationRequest();
+  if (authorizationRequest && loggedIn) return <AuthorizePage request={authorizationRequest} />;
   return (
     <>
-      {loggedIn ? null : <Login reason={reason} waiting={waiting} application={application} />}
-      {loggedIn || kept ? (
-        <div class="app" ref={app} key={user} hidden={!loggedIn}>
+      {loggedIn ? null : <LoginPage reason={logoutReason} pendingMfa={pendingMfa} application={authorizationRequest} />}
+      {loggedIn || keepMounted ? (
+        <div class="app" ref={appRef} key={userKey} hidden={!loggedIn}>
           <Menu page={page} />
           <main id="content" tabIndex={-1}>
             <Page page={page} path={path} />

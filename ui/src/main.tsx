@@ -1,14 +1,14 @@
 import "./style/index.css";
 import { render } from "preact";
 import { App } from "./app";
-import { wish } from "./login/application";
-import { isCallback } from "./login/oidc";
-import { keepFocus } from "./parts/keep-focus";
-import { fromVault } from "./vault-links";
+import { installFocusRecovery } from "./components/focus-recovery";
+import { isOidcCallback } from "./login/oidc";
+import { currentAuthorizationRequest } from "./login/oidc-provider";
+import { routeFromVaultUrl } from "./vault-links";
 
-const place = isCallback() || wish() ? null : fromVault(location.pathname);
-if (place) history.replaceState(null, "", `/ui/${location.search}${place}`);
-keepFocus();
-const app = document.getElementById("app") as HTMLElement;
-app.replaceChildren(); // it says that the page is being loaded
-render(<App />, app);
+const redirectHash = isOidcCallback() || currentAuthorizationRequest() ? null : routeFromVaultUrl(location.pathname);
+if (redirectHash) history.replaceState(null, "", `/ui/${location.search}${redirectHash}`);
+installFocusRecovery();
+const root = document.getElementById("app") as HTMLElement;
+root.replaceChildren(); // removes the loading message
+render(<App />, root);

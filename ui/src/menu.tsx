@@ -1,85 +1,91 @@
 import { LogOut, Menu as MenuIcon, Moon, Sun } from "lucide-preact";
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { ownLogin } from "./account/own";
-import { ACCOUNT } from "./account/view";
-import { orNothing } from "./api";
-import { mounts } from "./engines/mounts";
+import { fetchCurrentUser } from "./account/current-user";
+import { ACCOUNT_ROUTE } from "./account/view";
+import { nullOnClientError } from "./api";
+import { fetchCapabilities } from "./capabilities";
+import { Brand } from "./components/brand";
+import { Button } from "./components/button";
+import { useQuery } from "./components/use-query";
+import { endSessionIfTokenInvalid } from "./denials";
+import { listMounts } from "./engines/mounts";
 import { logOut } from "./login/log-out";
-import { Brand } from "./mark";
-import { permissions } from "./may";
-import { NamespaceChoice } from "./namespace-choice";
-import { viewOf } from "./page";
-import { Button } from "./parts/button";
-import { useLoaded } from "./parts/loaded";
-import { focusContent, link } from "./place";
-import { checkSession } from "./refusals";
+import { NamespacePicker } from "./namespace-picker";
+import { findView } from "./page";
+import { focusContent, routeHref } from "./router";
 import { session } from "./session";
-import { changeTheme, isDark } from "./theme";
-import { GROUPS, type View } from "./view";
+import { isDark, toggleTheme } from "./theme";
+import { MENU_GROUPS, type View } from "./view";
 import { VIEWS } from "./views";
 
-/** How many places are in the bar of a phone, beside the one that opens the rest. */
-const IN_BAR = 3;
+/** The number of links in the mobile navigation bar, not counting the More button. */
+const MOBILE_BAR_ITEMS = 3;
 
-/** The views that have something to show to this token. */
-async function visible(): Promise<View[]> {
+/** Return the views that the token has access to. */
+async function fetchVisibleViews(): Promise<View[]> {
   const [may, engines] = await Promise.all([
-    permissions(...VIEWS.flatMap((each) => each.paths ?? [])),
-    mounts("secret"),
+    fetchCapabilities(...VIEWS.flatMap((view) => view.capabilityPaths ?? [])),
+    listMounts("secret"),
   ]);
-  return VIEWS.filter(({ shown }) => !shown || shown(may, engines));
+  return VIEWS.filter(({ isVisible }) => !isVisible || isVisible(may, engines));
 }
 
-/** The places of the page: a column, or a bar and what it opens on phones. */
+/** Renders the navigation: a sidebar, or a bar with an expandable menu on phones. */
 export function Menu({ page }: { page: string }): JSX.Element {
   const [open, setOpen] = useState(false); // only matters on phones
-  const current = viewOf(page).name;
-  const views = useLoaded(visible, [page]);
+  const current = findView(page).name;
+  const views = useQuery(fetchVisibleViews, [page]);
   useEffect(() => {
-    if (views.error) void checkSession();
+    if (views.error) void endSessionIfTokenInvalid();
   }, [views.error]);
   useEffect(() => setOpen(false), [page]);
-  const skip = (event: Event): void => {
+  const skipToContent = (event: Event): void => {
     event.preventDefault();
     focusContent();
   };
-  const known = useRef(VIEWS.filter(({ shown }) => !shown)); // while the server cannot be reached
-  if (views.value) known.current = views.value;
-  const all = known.current;
-  const place = ({ name, title, icon: Icon }: View): JSX.Element => (
-    <a key={name} href={link(name)} aria-current={name === current ? "page" : undefined} onClick={() => setOpen(false)}>
+  // Fallback while the server is unreachable.
+  const lastKnownViews = useRef(VIEWS.filter(({ isVisible }) => !isVisible));
+  if (views.value) lastKnownViews.current = views.value;
+  const menuViews = lastKnownViews.current;
+  const renderLink = ({ name, title, icon: Icon }: View): JSX.Element => (
+    <a
+      key={name}
+      href={routeHref(name)}
+      aria-current={name === current ? "page" : undefined}
+      onClick={() => setOpen(false)}
+    >
       <Icon />
       {title}
     </a>
   );
   return (
     <>
-      <a class="skip unseen" href="#content" onClick={skip}>
+      <a class="skip unseen" href="#content" onClick={skipToContent}>
         Skip the menu
       </a>
       <header class={open ? "places open" : "places"} id="places">
         <Brand />
-        <NamespaceChoice />
+        <NamespacePicker />
         <nav aria-label="Pages">
-          {GROUPS.map((group) => {
-            const inside = all.filter((each) => each.group === group);
-            return inside.length ? (
+          {MENU_GROUPS.map((group) => {
+            const groupViews = menuViews.filter((view) => view.group === group);
+            return groupViews.length ? (
               <div key={group}>
                 {group ? <h2>{group}</h2> : null}
                 <ul>
-                  {inside.map((each) => (
-                    <li key={each.name}>{place(each)}</li>
+                  {groupViews.map((view) => (
+                    <li key={view.name}>{renderLink(view)}</li>
                   ))}
                 </ul>
               </div>
             ) : null;
           })}
         </nav>
-        <Account current={current === ACCOUNT} />
+        <AccountMenu current={current === ACCOUNT_ROUTE} />
       </header>
       <nav class="bar" aria-label="Main pages">
-        {all.slice(0, IN_BAR).map(place)}
+        {menuViews.slice(0, MOBILE_BAR_ITEMS).map(renderLink)}
         <button type="button" aria-expanded={open} aria-controls="places" onClick={() => setOpen(!open)}>
           <MenuIcon />
           More
@@ -89,18 +95,18 @@ export function Menu({ page }: { page: string }): JSX.Element {
   );
 }
 
-/** Who is logged in. */
-function Account({ current }: { current: boolean }): JSX.Element {
-  const own = useLoaded(() => orNothing(ownLogin()), []);
+/** Renders the link to the user's account, the theme toggle and the logout button. */
+function AccountMenu({ current }: { current: boolean }): JSX.Element {
+  const currentUser = useQuery(() => nullOnClientError(fetchCurrentUser()), []);
   const [dark, setDark] = useState(isDark());
-  const change = (): void => {
-    changeTheme();
+  const handleToggleTheme = (): void => {
+    toggleTheme();
     setDark(isDark());
   };
   return (
     <nav class="account" aria-label="You">
-      <a href={link(ACCOUNT)} aria-current={current ? "page" : undefined}>
-        <strong>{own.value?.name ?? ""}</strong>
+      <a href={routeHref(ACCOUNT_ROUTE)} aria-current={current ? "page" : undefined}>
+        <strong>{currentUser.value?.name ?? ""}</strong>
         <small class="quiet">{session.namespace ? `Account in ${session.namespace}` : "Account"}</small>
       </a>
       <Button
@@ -108,7 +114,7 @@ function Account({ current }: { current: boolean }): JSX.Element {
         icon={dark ? Sun : Moon}
         kind="bare"
         iconOnly
-        onClick={change}
+        onClick={handleToggleTheme}
       />
       <button type="button" class="bare icon-only" title="Log out" onClick={() => void logOut()}>
         <LogOut />

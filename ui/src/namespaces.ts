@@ -1,44 +1,46 @@
-// The namespaces that a token may use: its own, and those below to which its policies lead.
+// The namespaces that a token can use: its own, and the descendants that its policies cover.
 
-import { ask, get, orNothing } from "./api";
+import { apiRequest, get, nullOnClientError } from "./api";
 import { session } from "./session";
 
-const withoutSlash = (path: string): string => path.replace(/\/$/, "");
+const trimTrailingSlash = (path: string): string => path.replace(/\/$/, "");
 
-/** The namespace of a token, and how its rules begin for the one where the page is now. */
-export interface Home {
+/** The token's own namespace, and the prefix that its policy paths need to address the current namespace. */
+export interface TokenScope {
   namespace: string;
   prefix: string;
 }
 
-/** Its rules are in this namespace, which is never below the present one. */
-export function homeOf(own: string, present: string): Home {
-  const [namespace, now] = [withoutSlash(own), withoutSlash(present)];
-  const rest = namespace && now.startsWith(`${namespace}/`) ? now.slice(namespace.length + 1) : namespace ? "" : now;
-  return { namespace, prefix: rest && `${rest}/` };
+/** Compute the scope of a token. `prefix` is empty unless the current namespace is a descendant of the token's. */
+export function tokenScope(tokenNamespace: string, currentNamespace: string): TokenScope {
+  const [namespace, current] = [trimTrailingSlash(tokenNamespace), trimTrailingSlash(currentNamespace)];
+  const relative =
+    namespace && current.startsWith(`${namespace}/`) ? current.slice(namespace.length + 1) : namespace ? "" : current;
+  return { namespace, prefix: relative && `${relative}/` };
 }
 
-let known: { token: string; path: Promise<string> } | null = null;
+let cachedLookup: { token: string; path: Promise<string> } | null = null;
 
-export async function home(): Promise<Home> {
+/** Return the scope of the session's token. The token lookup is cached. */
+export async function fetchTokenScope(): Promise<TokenScope> {
   const { token, namespace } = session;
   if (!namespace) return { namespace, prefix: "" };
-  if (known?.token !== token) {
-    const own = orNothing(get<{ namespace_path?: string }>("auth/token/lookup-self"));
-    known = { token, path: own.then((found) => (found ? (found.namespace_path ?? "") : namespace)) };
-    known.path.catch(() => (known = null));
+  if (cachedLookup?.token !== token) {
+    const lookup = nullOnClientError(get<{ namespace_path?: string }>("auth/token/lookup-self"));
+    cachedLookup = { token, path: lookup.then((response) => (response ? (response.namespace_path ?? "") : namespace)) };
+    cachedLookup.path.catch(() => (cachedLookup = null));
   }
-  return homeOf(await known.path, namespace);
+  return tokenScope(await cachedLookup.path, namespace);
 }
 
-/** All of them, without a slash at the end. The root namespace is empty. */
-export async function namespaces(): Promise<string[]> {
-  const { namespace } = await home();
-  const found = await orNothing(
-    ask<{ keys?: string[] }>("GET", "sys/internal/ui/namespaces", undefined, { namespace }),
+/** List the token's namespace and its accessible descendants, without trailing slashes. The root namespace is "". */
+export async function listNamespaces(): Promise<string[]> {
+  const { namespace } = await fetchTokenScope();
+  const response = await nullOnClientError(
+    apiRequest<{ keys?: string[] }>("GET", "sys/internal/ui/namespaces", undefined, { namespace }),
   );
-  const below = (found?.data.keys ?? [])
+  const children = (response?.data.keys ?? [])
     .filter(Boolean)
-    .map((each) => (namespace && `${namespace}/`) + withoutSlash(each));
-  return [namespace, ...below];
+    .map((child) => (namespace && `${namespace}/`) + trimTrailingSlash(child));
+  return [namespace, ...children];
 }

@@ -1,31 +1,36 @@
-// The address of this server, as other devices need it.
+// The origin to use in links that are opened on other devices.
 
 import type { JSX } from "preact";
-import { ask, orNothing } from "./api";
-import { useLoaded } from "./parts/loaded";
+import { apiRequest, nullOnClientError } from "./api";
+import { useQuery } from "./components/use-query";
 
-/** Whether an address leads every device to itself. */
-export const isLocal = (address: string): boolean =>
-  /^(localhost|.+\.localhost|127\.[\d.]+|\[::1\])$/.test(new URL(address).hostname);
+/** Check whether a URL points to localhost or a loopback address. */
+export const isLoopbackUrl = (url: string): boolean =>
+  /^(localhost|.+\.localhost|127\.[\d.]+|\[::1\])$/.test(new URL(url).hostname);
 
-/** ``here``: where this page is open. ``configured``: the server's own address, if the token may see it. */
-export const originOf = (here: string, configured = ""): string =>
-  isLocal(here) && /^https?:\/\//.test(configured) && !isLocal(configured) ? new URL(configured).origin : here;
+/** Return the page's origin or, if that is loopback and the server's `api_addr` is not, the origin of `api_addr`. */
+export const publicOrigin = (pageOrigin: string, apiAddr = ""): string =>
+  isLoopbackUrl(pageOrigin) && /^https?:\/\//.test(apiAddr) && !isLoopbackUrl(apiAddr)
+    ? new URL(apiAddr).origin
+    : pageOrigin;
 
-async function find(): Promise<string> {
-  const here = location.origin;
-  if (!isLocal(here)) return here;
+/** Return the origin for shared links. The server's `api_addr` is fetched only if the page is on loopback. */
+async function fetchPublicOrigin(): Promise<string> {
+  const pageOrigin = location.origin;
+  if (!isLoopbackUrl(pageOrigin)) return pageOrigin;
   const options = { namespace: "" };
-  const found = await orNothing(ask<{ api_addr?: string }>("GET", "sys/config/state/sanitized", undefined, options));
-  return originOf(here, found?.data.api_addr);
+  const response = await nullOnClientError(
+    apiRequest<{ api_addr?: string }>("GET", "sys/config/state/sanitized", undefined, options),
+  );
+  return publicOrigin(pageOrigin, response?.data.api_addr);
 }
 
-/** What links for other people begin with. */
-export const useOrigin = (): string => useLoaded(find, []).value ?? location.origin;
+/** Return the origin for links that are sent to other people. It is the page's origin until loaded. */
+export const usePublicOrigin = (): string => useQuery(fetchPublicOrigin, []).value ?? location.origin;
 
-/** Warns before somebody sends an address that only works on this computer. */
-export function OnlyHere({ origin }: { origin: string }): JSX.Element | null {
-  return isLocal(origin) ? (
+/** Renders a warning if `origin` is a loopback address, which other devices cannot open. */
+export function LoopbackWarning({ origin }: { origin: string }): JSX.Element | null {
+  return isLoopbackUrl(origin) ? (
     <p class="quiet">
       This address only works on this computer. For other devices, first open this page at the address that they use.
     </p>

@@ -2,17 +2,18 @@ import type { JSX } from "preact";
 import type { View } from "./view";
 import { VIEWS } from "./views";
 
-const FIRST = VIEWS[0] as View;
+const DEFAULT_VIEW = VIEWS[0] as View;
 
-/** The view to which an address belongs. */
-export const viewOf = (page: string): View =>
-  VIEWS.find((each) => each.name === page || Object.hasOwn(each.parts ?? {}, page)) ?? FIRST;
+/** Find the view that owns a route's page name, falling back to the default view. */
+export const findView = (page: string): View =>
+  VIEWS.find((view) => view.name === page || Object.hasOwn(view.extraRoutes ?? {}, page)) ?? DEFAULT_VIEW;
 
+/** Renders the view for a route, or its subpage if the route has a path. */
 export function Page({ page, path }: { page: string; path: string }): JSX.Element {
-  const view = viewOf(page);
-  const Part = view.parts?.[page] ?? view.part;
-  return path && Part ? (
-    <Part key={view.keepsPart ? view.name : `${page}/${path}`} path={path} />
+  const view = findView(page);
+  const Subpage = view.extraRoutes?.[page] ?? view.subpage;
+  return path && Subpage ? (
+    <Subpage key={view.keepSubpageMounted ? view.name : `${page}/${path}`} path={path} />
   ) : (
     <view.page key={view.name} />
   );

@@ -1,94 +1,96 @@
-// The token and the namespace of who is logged in.
-//
-// A login counts in all tabs of the browser, so it is in the storage that they share. No other site can read it, nor
-// another port of this machine, which would get a cookie. A token that somebody has pasted may never end, so it is only
-// in this tab, and ends with it.
+// The token and namespace of the logged-in user.
+// A login applies to all tabs, so it is kept in localStorage. Unlike a cookie, that is not visible to other ports on
+// the same host. A pasted token may never expire, so it is kept in sessionStorage, which closes with the tab.
 
-const TOKEN = "caveau-token";
-const NAMESPACE = "caveau-namespace";
-/** Whether the password of the login has to be changed first. */
-const MUST_CHANGE = "caveau-must-change-password";
-/** The requests of the login that others have to approve. */
-const HELD = "caveau-held";
-/** Why the last login has ended, for the other tabs. */
-const ENDED = "caveau-ended";
-const CHANGED = "caveau-session";
+const TOKEN_KEY = "caveau-token";
+const NAMESPACE_KEY = "caveau-namespace";
+/** Set while the user must change their password before continuing. */
+const MUST_CHANGE_PASSWORD_KEY = "caveau-must-change-password";
+/** The session's requests that await control group approval, as JSON. */
+const PENDING_APPROVALS_KEY = "caveau-held";
+/** Why the last session ended, for other tabs to display. */
+const LOGOUT_REASON_KEY = "caveau-ended";
+const SESSION_CHANGED_EVENT = "caveau-session";
 
-const changed = (reason: string): boolean => dispatchEvent(new CustomEvent(CHANGED, { detail: reason }));
+const notifyChanged = (reason: string): boolean =>
+  dispatchEvent(new CustomEvent(SESSION_CHANGED_EVENT, { detail: reason }));
 
-/** Whether this tab has a token of its own. */
-const isApart = (): boolean => sessionStorage.getItem(TOKEN) !== null;
-const storage = (): Storage => (isApart() ? sessionStorage : localStorage);
+/** Check whether this tab has its own token in sessionStorage. */
+const hasPastedToken = (): boolean => sessionStorage.getItem(TOKEN_KEY) !== null;
+const storage = (): Storage => (hasPastedToken() ? sessionStorage : localStorage);
 
 export const session = {
-  /** Whether this tab has a token that somebody has pasted. */
-  get isApart(): boolean {
-    return isApart();
+  /** Whether this tab uses a pasted token rather than the shared login. */
+  get hasPastedToken(): boolean {
+    return hasPastedToken();
   },
   get token(): string {
-    return storage().getItem(TOKEN) ?? "";
+    return storage().getItem(TOKEN_KEY) ?? "";
   },
   get namespace(): string {
-    return storage().getItem(NAMESPACE) ?? "";
+    return storage().getItem(NAMESPACE_KEY) ?? "";
   },
-  /** Whether somebody else has chosen the password, so that a new one comes before all else. */
+  /** Whether an administrator chose the password, so that the user must change it first. */
   get mustChangePassword(): boolean {
-    return storage().getItem(MUST_CHANGE) !== null;
+    return storage().getItem(MUST_CHANGE_PASSWORD_KEY) !== null;
   },
-  get held(): string {
-    return storage().getItem(HELD) ?? "";
+  get pendingApprovals(): string {
+    return storage().getItem(PENDING_APPROVALS_KEY) ?? "";
   },
-  set held(requests: string) {
-    storage().setItem(HELD, requests);
+  set pendingApprovals(requests: string) {
+    storage().setItem(PENDING_APPROVALS_KEY, requests);
   },
-  /** Go on in another namespace, as far as the token may use it. */
-  enter(namespace: string): void {
-    storage().setItem(NAMESPACE, namespace);
-    changed("");
+  /** Switch to another namespace, keeping the token. */
+  switchNamespace(namespace: string): void {
+    storage().setItem(NAMESPACE_KEY, namespace);
+    notifyChanged("");
   },
   passwordChanged(): void {
-    storage().removeItem(MUST_CHANGE);
-    changed("");
+    storage().removeItem(MUST_CHANGE_PASSWORD_KEY);
+    notifyChanged("");
   },
-  /** ``pasted``: whether the token was not made by a login here. */
+  /** Start a session. `pasted` means that the user entered an existing token, which then stays in this tab. */
   begin(token: string, namespace: string, { pasted = false, mustChangePassword = false } = {}): void {
     sessionStorage.clear();
-    const place = pasted ? sessionStorage : localStorage;
-    place.removeItem(HELD);
-    place.setItem(NAMESPACE, namespace); // first, because other tabs look when there is a token
-    if (mustChangePassword) place.setItem(MUST_CHANGE, "true");
-    else place.removeItem(MUST_CHANGE);
-    place.setItem(TOKEN, token);
-    changed("");
+    const store = pasted ? sessionStorage : localStorage;
+    store.removeItem(PENDING_APPROVALS_KEY);
+    store.setItem(NAMESPACE_KEY, namespace); // before the token, which other tabs react to
+    if (mustChangePassword) store.setItem(MUST_CHANGE_PASSWORD_KEY, "true");
+    else store.removeItem(MUST_CHANGE_PASSWORD_KEY);
+    store.setItem(TOKEN_KEY, token);
+    notifyChanged("");
   },
-  /** ``reason``: shown on the login page. */
+  /** Forget the token without revoking it. `reason` is shown on the login page. */
   end(reason = ""): void {
-    if (isApart()) {
+    if (hasPastedToken()) {
       sessionStorage.clear();
     } else {
-      localStorage.setItem(ENDED, reason);
-      localStorage.removeItem(HELD);
-      localStorage.removeItem(TOKEN);
+      localStorage.setItem(LOGOUT_REASON_KEY, reason);
+      localStorage.removeItem(PENDING_APPROVALS_KEY);
+      localStorage.removeItem(TOKEN_KEY);
     }
-    changed(reason);
+    notifyChanged(reason);
   },
-  /** Call ``done`` with the reason whenever the session begins or ends. Returns a function that stops this. */
-  watch(done: (reason: string) => void): () => void {
-    const listener = (event: Event): void => done((event as CustomEvent<string>).detail);
-    const elsewhere = ({ key, newValue }: StorageEvent): void => {
-      if (isApart()) return;
-      if (key === TOKEN) done(newValue ? "" : (localStorage.getItem(ENDED) ?? ""));
-      if (key === MUST_CHANGE && localStorage.getItem(TOKEN)) done("");
+  /**
+   * Call `callback` when the session changes in any tab, with the logout reason if any. Returns an unsubscribe
+   * function.
+   */
+  subscribe(callback: (reason: string) => void): () => void {
+    const listener = (event: Event): void => callback((event as CustomEvent<string>).detail);
+    const handleStorage = ({ key, newValue }: StorageEvent): void => {
+      if (hasPastedToken()) return;
+      if (key === TOKEN_KEY) callback(newValue ? "" : (localStorage.getItem(LOGOUT_REASON_KEY) ?? ""));
+      if (key === MUST_CHANGE_PASSWORD_KEY && localStorage.getItem(TOKEN_KEY)) callback("");
     };
-    // The back button may restore a page as it was, although the session has ended since.
-    const restored = (event: PageTransitionEvent): void => void (event.persisted && done(""));
-    addEventListener(CHANGED, listener);
-    addEventListener("storage", elsewhere);
-    addEventListener("pageshow", restored);
+    // The back/forward cache can restore a page whose session has ended since.
+    const handlePageShow = (event: PageTransitionEvent): void => void (event.persisted && callback(""));
+    addEventListener(SESSION_CHANGED_EVENT, listener);
+    addEventListener("storage", handleStorage);
+    addEventListener("pageshow", handlePageShow);
     return () => {
-      removeEventListener(CHANGED, listener);
-      removeEventListener("storage", elsewhere);
-      removeEventListener("pageshow", restored);
+      removeEventListener(SESSION_CHANGED_EVENT, listener);
+      removeEventListener("storage", handleStorage);
+      removeEventListener("pageshow", handlePageShow);
     };
   },
 };

@@ -1,8 +1,8 @@
-// Light or dark: as the system, unless somebody has chosen for this browser.
+// The light or dark theme. It follows the system setting unless the user overrides it in this browser.
 
-const KEY = "caveau-theme";
+const THEME_KEY = "caveau-theme";
 
-const apply = (theme: string | null): void => {
+const applyTheme = (theme: string | null): void => {
   if (theme) document.documentElement.dataset.theme = theme;
   else delete document.documentElement.dataset.theme;
 };
@@ -12,13 +12,13 @@ export const isDark = (): boolean => {
   return theme ? theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
 };
 
-/** Change to the other theme. The choice ends when it is the system's. */
-export function changeTheme(): void {
+/** Switch between light and dark. The override is removed when it matches the system setting. */
+export function toggleTheme(): void {
   const theme = isDark() ? "light" : "dark";
   const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
-  if (theme === system) localStorage.removeItem(KEY);
-  else localStorage.setItem(KEY, theme);
-  apply(theme === system ? null : theme);
+  if (theme === system) localStorage.removeItem(THEME_KEY);
+  else localStorage.setItem(THEME_KEY, theme);
+  applyTheme(theme === system ? null : theme);
 }
 
-apply(localStorage.getItem(KEY));
+applyTheme(localStorage.getItem(THEME_KEY));

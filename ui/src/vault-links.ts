@@ -1,9 +1,8 @@
-// Addresses of Vault's and OpenBao's web pages, which people have in their notes, lead to the same place here.
+// Redirects bookmarked URLs of the Vault and OpenBao UIs to the equivalent routes.
 
-import { link } from "./place";
+import { routeHref } from "./router";
 
-/** Vault's pages, and ours. */
-const PAGES: Record<string, string> = {
+const PAGE_BY_VAULT_ROUTE: Record<string, string> = {
   dashboard: "start",
   secrets: "secrets",
   "secrets-engines": "secrets",
@@ -15,28 +14,32 @@ const PAGES: Record<string, string> = {
   "storage/raft": "cluster",
 };
 
-/** What is known of a secret besides its values, which has no page of its own here. */
-const PART = /\/(details(\/edit)?|metadata(\/.*)?|paths|versions|version-history|configuration)$/;
+/** Vault's tabs for a secret, which all map to the secret's single page here. */
+const SECRET_TAB_SUFFIX = /\/(details(\/edit)?|metadata(\/.*)?|paths|versions|version-history|configuration)$/;
 
-/** The place within this page for the path of an address, such as /ui/vault/secrets/kv/show/app. Null if it is none. */
-export function fromVault(path: string): string | null {
+/** Translate a Vault UI path, such as /ui/vault/secrets/kv/show/app, to a route hash. Null if not under /ui/vault. */
+export function routeFromVaultUrl(path: string): string | null {
   try {
-    return placeOf(path);
+    return translatePath(path);
   } catch {
-    return link("start"); // a percent sign without digits
+    return routeHref("start"); // malformed percent-encoding
   }
 }
 
-function placeOf(path: string): string | null {
-  const [, inside] = /^\/ui\/vault(?:\/(.*))?$/.exec(path) ?? [];
-  if (inside === undefined) return null;
-  const [, mount, rest = ""] = /^secrets(?:-engines)?\/([^/]+)\/?(.*)$/.exec(inside) ?? [];
+/** Implement `routeFromVaultUrl`. Throws URIError on malformed percent-encoding. */
+function translatePath(path: string): string | null {
+  const [, vaultRoute] = /^\/ui\/vault(?:\/(.*))?$/.exec(path) ?? [];
+  if (vaultRoute === undefined) return null;
+  const [, mount, rest = ""] = /^secrets(?:-engines)?\/([^/]+)\/?(.*)$/.exec(vaultRoute) ?? [];
   if (!mount) {
-    const known = Object.keys(PAGES).sort((one, other) => other.length - one.length);
-    return link(PAGES[known.find((each) => `${inside}/`.startsWith(`${each}/`)) ?? ""] ?? "start");
+    const longestFirst = Object.keys(PAGE_BY_VAULT_ROUTE).sort((a, b) => b.length - a.length);
+    return routeHref(
+      PAGE_BY_VAULT_ROUTE[longestFirst.find((prefix) => `${vaultRoute}/`.startsWith(`${prefix}/`)) ?? ""] ?? "start",
+    );
   }
-  const at = (name: string): string => link("secrets", `${decodeURIComponent(mount)}/${decodeURIComponent(name)}`);
+  const secretHref = (name: string): string =>
+    routeHref("secrets", `${decodeURIComponent(mount)}/${decodeURIComponent(name)}`);
   const [, kind = "", name = ""] = /^(kv\/list|list|show|edit|kv)(?:\/(.*))?$/.exec(rest) ?? [];
-  if (kind.endsWith("list")) return at(name && name.replace(/(\/|%2F)?$/i, "/"));
-  return at(kind === "kv" ? name.replace(PART, "") : name);
+  if (kind.endsWith("list")) return secretHref(name && name.replace(/(\/|%2F)?$/i, "/"));
+  return secretHref(kind === "kv" ? name.replace(SECRET_TAB_SUFFIX, "") : name);
 }

@@ -1,28 +1,28 @@
-// What a view tells the frame of the page. ``views.ts`` lists them all.
+// The definition of a top-level view: its routes and its menu entry. `views.ts` lists all views.
 
 import type { LucideIcon } from "lucide-preact";
 import type { FunctionComponent } from "preact";
+import type { CapabilityCheck } from "./capabilities";
 import type { Mount } from "./engines/mounts";
-import type { May } from "./may";
 
-/** The parts of the menu, in their order. */
-export const GROUPS = ["", "Access", "Server"] as const;
+/** The sections of the menu, in order. */
+export const MENU_GROUPS = ["", "Access", "Server"] as const;
 
 export interface View {
-  /** Its address: ``#/name``, and ``#/name/path`` for what is below it. */
+  /** The route name: `#/name`, or `#/name/path` for the subpage. */
   name: string;
   title: string;
   icon: LucideIcon;
-  group: (typeof GROUPS)[number];
+  group: (typeof MENU_GROUPS)[number];
   page: FunctionComponent;
-  /** What is shown for a path below the view. */
-  part?: FunctionComponent<{ path: string }>;
-  /** Whether ``part`` gets the next path as a change, and not as a new page. */
-  keepsPart?: boolean;
-  /** Other addresses that belong to it, such as ``group`` to People. */
-  parts?: Record<string, FunctionComponent<{ path: string }>>;
-  /** The paths whose permissions ``shown`` asks for. */
-  paths?: string[];
-  /** Whether there is something to see for this token. Without it, everybody sees the view. */
-  shown?: (may: May, mounts: Mount[]) => boolean;
+  /** The component for `#/name/path`. */
+  subpage?: FunctionComponent<{ path: string }>;
+  /** Whether `subpage` stays mounted when the path changes, instead of being remounted. */
+  keepSubpageMounted?: boolean;
+  /** Other route names that belong to this view, such as `group` for People. */
+  extraRoutes?: Record<string, FunctionComponent<{ path: string }>>;
+  /** The API paths whose capabilities `isVisible` checks. */
+  capabilityPaths?: string[];
+  /** Whether the menu lists the view for this token. By default it does. */
+  isVisible?: (may: CapabilityCheck, mounts: Mount[]) => boolean;
 }

@@ -1,34 +1,34 @@
-// All views, in the order of the menu. The first one is shown at first. A new one only needs a line here.
+// All views, in menu order. The first is the default. Register a new view here.
 
-import { account } from "./account/view";
-import { certificates } from "./certificates/view";
-import { cluster } from "./cluster/view";
-import { encryption } from "./encryption/view";
-import { engines } from "./engines/view";
-import { importing } from "./import/view";
-import { audit, seal, snapshots } from "./operate/views";
-import { people } from "./people/view";
-import { policies } from "./policies/view";
-import { secrets } from "./secrets/view";
-import { share } from "./share/view";
-import { start } from "./start/view";
-import { tokens } from "./tokens/view";
+import { accountView } from "./account/view";
+import { clusterView } from "./cluster/view";
+import { dashboardView } from "./dashboard/view";
+import { enginesView } from "./engines/view";
+import { peopleView } from "./identity/view";
+import { importView } from "./import/view";
+import { auditView, sealView, snapshotsView } from "./operations/views";
+import { certificatesView } from "./pki/view";
+import { policiesView } from "./policies/view";
+import { secretsView } from "./secrets/view";
+import { shareView } from "./share/view";
+import { tokensView } from "./tokens/view";
+import { transitView } from "./transit/view";
 import type { View } from "./view";
 
 export const VIEWS: View[] = [
-  start,
-  secrets,
-  importing,
-  share,
-  certificates,
-  encryption,
-  people,
-  policies,
-  tokens,
-  engines,
-  snapshots,
-  audit,
-  cluster,
-  seal,
-  account,
+  dashboardView,
+  secretsView,
+  importView,
+  shareView,
+  certificatesView,
+  transitView,
+  peopleView,
+  policiesView,
+  tokensView,
+  enginesView,
+  snapshotsView,
+  auditView,
+  clusterView,
+  sealView,
+  accountView,
 ];

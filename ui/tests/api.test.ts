@@ -4,21 +4,21 @@ import { get, post } from "../src/api";
 vi.mock("../src/session", () => ({ session: { token: "", namespace: "" } }));
 afterEach(() => vi.unstubAllGlobals());
 
-/** A network that loses the first request. */
-function lossy(): ReturnType<typeof vi.fn> {
+/** Stub `fetch` so that the first call fails with a network error. */
+function stubFlakyFetch(): ReturnType<typeof vi.fn> {
   const fetch = vi.fn().mockRejectedValueOnce(new TypeError("Failed to fetch")).mockResolvedValue(new Response("{}"));
   vi.stubGlobal("fetch", fetch);
   return fetch;
 }
 
 test("a lost request is sent again if it only reads", async () => {
-  const fetch = lossy();
+  const fetch = stubFlakyFetch();
   await expect(get("secret/data/app")).resolves.toEqual({});
   expect(fetch).toHaveBeenCalledTimes(2);
 });
 
 test("a lost request that could change something is not sent again", async () => {
-  const fetch = lossy();
+  const fetch = stubFlakyFetch();
   await expect(post("secret/data/app", {})).rejects.toThrow("The server cannot be reached.");
   expect(fetch).toHaveBeenCalledTimes(1);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { homeOf } from "../src/namespaces";
+import { tokenScope } from "../src/namespaces";
 
 test.each([
   ["", "", "", ""],
@@ -7,6 +7,6 @@ test.each([
   ["team/", "team/", "team", ""],
   ["team/", "team/staging", "team", "staging/"],
   ["team/", "teams", "team", ""],
-])("the rules of a token of %j begin for %j in %j with %j", (own, present, namespace, prefix) => {
-  expect(homeOf(own, present)).toEqual({ namespace, prefix });
+])("the rules of a token of %j begin for %j in %j with %j", (tokenNamespace, currentNamespace, namespace, prefix) => {
+  expect(tokenScope(tokenNamespace, currentNamespace)).toEqual({ namespace, prefix });
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { originOf } from "../src/origin";
+import { publicOrigin } from "../src/origin";
 
 test.each([
   ["https://vault.home:8200", "https://10.0.0.2:8200", "https://vault.home:8200"],
@@ -7,6 +7,6 @@ test.each([
   ["https://127.0.0.1:8200", "https://[::1]:8200", "https://127.0.0.1:8200"],
   ["https://[::1]:8200", undefined, "https://[::1]:8200"],
   ["http://localhost:8200", "unix:///run/caveau", "http://localhost:8200"],
-])("a link from %s for a server at %s begins with %s", (here, configured, origin) => {
-  expect(originOf(here, configured)).toBe(origin);
+])("a link from %s for a server at %s begins with %s", (pageOrigin, apiAddr, origin) => {
+  expect(publicOrigin(pageOrigin, apiAddr)).toBe(origin);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { fromVault } from "../src/vault-links";
+import { routeFromVaultUrl } from "../src/vault-links";
 
 test.each([
   ["secrets/secret/kv/shop%2Finvoices/details", "#/secrets/secret/shop/invoices"],
@@ -15,6 +15,6 @@ test.each([
   ["policies/acl", "#/policies"],
   ["unknown", "#/start"],
   ["secrets/secret/show/100%", "#/start"],
-])("Vault's %s", (path, place) => expect(fromVault(`/ui/vault/${path}`)).toBe(place));
+])("Vault's %s", (path, hash) => expect(routeFromVaultUrl(`/ui/vault/${path}`)).toBe(hash));
 
-test("other addresses stay", () => expect(fromVault("/ui/")).toBeNull());
+test("other addresses stay", () => expect(routeFromVaultUrl("/ui/")).toBeNull());

@@ -1,27 +1,28 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { Card } from "../parts/card";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Title } from "../parts/title";
-import { Devices, OWN_SESSIONS } from "../people/devices";
+import { Card } from "../components/card";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { OWN_SESSIONS_PATH, SessionsCard } from "../identity/sessions";
 import { session } from "../session";
-import { ownLogin } from "./own";
-import { OwnPassword } from "./own-password";
-import { OwnToken } from "./own-token";
-import { OwnSecondFactor } from "./second-factor";
+import { ChangePasswordCard } from "./change-password";
+import { CurrentTokenCard } from "./current-token";
+import { fetchCurrentUser } from "./current-user";
+import { MfaSettingsCard } from "./mfa-settings";
 
-/** What people can do with their own login. */
-export function Account(): JSX.Element {
-  const [round, setRound] = useState(0);
-  const own = useLoaded(ownLogin, []);
+/** Renders the user's own account settings: password, MFA, sessions and token. */
+export function AccountPage(): JSX.Element {
+  const [reloadCount, setReloadCount] = useState(0);
+  const currentUser = useQuery(fetchCurrentUser, []);
   return (
     <>
-      <Title text="Your account" />
-      <Loaded of={own}>
-        {({ login, isElsewhere }) =>
+      <PageTitle text="Your account" />
+      <QueryResult query={currentUser}>
+        {({ login, isExternal }) =>
           login ? (
-            <OwnPassword login={login} changed={() => setRound(round + 1)} />
-          ) : isElsewhere ? (
+            <ChangePasswordCard login={login} onChanged={() => setReloadCount(reloadCount + 1)} />
+          ) : isExternal ? (
             <Card title="Password">
               <p>
                 You change it where your login comes from, such as the directory of your company
@@ -30,10 +31,10 @@ export function Account(): JSX.Element {
             </Card>
           ) : null
         }
-      </Loaded>
-      <OwnSecondFactor />
-      <Devices path={OWN_SESSIONS} round={round} />
-      <OwnToken />
+      </QueryResult>
+      <MfaSettingsCard />
+      <SessionsCard path={OWN_SESSIONS_PATH} reloadCount={reloadCount} />
+      <CurrentTokenCard />
     </>
   );
 }

@@ -1,14 +1,14 @@
 import { CircleUser } from "lucide-preact";
 import type { View } from "../view";
-import { Account } from "./account";
+import { AccountPage } from "./account";
 
-export const ACCOUNT = "account";
+export const ACCOUNT_ROUTE = "account";
 
-export const account: View = {
-  name: ACCOUNT,
+export const accountView: View = {
+  name: ACCOUNT_ROUTE,
   title: "Your account",
   icon: CircleUser,
   group: "",
-  page: Account,
-  shown: () => false, // the menu has it below the places, beside the name of the user
+  page: AccountPage,
+  isVisible: () => false, // linked from the user's name at the bottom of the menu instead
 };

@@ -1,102 +1,107 @@
 import type { JSX } from "preact";
-import { ask, carryOut, type Data, isHeld, isStatus, post } from "../api";
-import { permissions } from "../may";
-import { Card } from "../parts/card";
-import { Facts } from "../parts/facts";
-import { Form } from "../parts/form";
-import { Hidden } from "../parts/hidden";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Title } from "../parts/title";
-import { say } from "../parts/toast";
-import { isMadeUp } from "../people/records";
-import { go } from "../place";
+import { apiRequest, type Data, executeApprovedRequest, hasStatus, isPendingApproval, post } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Card } from "../components/card";
+import { DescriptionList } from "../components/description-list";
+import { Form } from "../components/form";
+import { MaskedValue } from "../components/masked-value";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { showToast } from "../components/toast";
+import { isGeneratedEntityName } from "../identity/model";
+import { navigate } from "../router";
 
-const REQUEST = "sys/control-group/request";
-const AUTHORIZE = "sys/control-group/authorize";
+const REQUEST_PATH = "sys/control-group/request";
+const AUTHORIZE_PATH = "sys/control-group/authorize";
 
-/** The operations whose answer is all that matters. */
-const READING = ["read", "list", "scan"];
+/** Operations without side effects, which the requester repeats to see the response. */
+const READ_OPERATIONS = ["read", "list", "scan"];
 
-interface Request {
+interface ControlGroupRequest {
   approved: boolean;
   request_operation: string;
   request_path: string;
-  /** Null for those who may not approve it. */
+  /** Null unless the caller may approve the request. */
   request_data: Data | null;
   request_entity: { name: string };
   request_display_name: string;
   authorizations: { entity_name: string }[];
 }
 
-async function read(accessor: string): Promise<Request> {
+/** Fetch a control group request by its wrapping accessor. Throws if it was executed or has expired. */
+async function fetchRequest(accessor: string): Promise<ControlGroupRequest> {
   try {
-    return await post<Request>(REQUEST, { accessor });
+    return await post<ControlGroupRequest>(REQUEST_PATH, { accessor });
   } catch (error) {
-    if (!isStatus(error, 400, 404)) throw error;
+    if (!hasStatus(error, 400, 404)) throw error;
     throw new Error("This request does not wait any more: it was carried out, or nobody has approved it in time.");
   }
 }
 
-/** Where people approve a request of somebody else. ``path``: the accessor of its wrapping token. */
-export function Approve({ path: accessor }: { path: string }): JSX.Element {
-  const found = useLoaded(async () => ({ request: await read(accessor), may: await permissions(AUTHORIZE) }), []);
+/** Shows a control group request for others to approve and its sender to execute. `path` is the wrapping accessor. */
+export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element {
+  const query = useQuery(
+    async () => ({ request: await fetchRequest(accessor), may: await fetchCapabilities(AUTHORIZE_PATH) }),
+    [],
+  );
   const approve = async (): Promise<void> => {
-    const { warnings } = await ask("POST", AUTHORIZE, { accessor });
+    const { warnings } = await apiRequest("POST", AUTHORIZE_PATH, { accessor });
     if (warnings.length) throw new Error(warnings.join(" "));
-    say("You have approved this.");
-    found.reload();
+    showToast("You have approved this.");
+    query.reload();
   };
-  const finish = async (): Promise<void> => {
-    await carryOut(accessor);
-    say("This is done now.");
-    go("start");
+  const execute = async (): Promise<void> => {
+    await executeApprovedRequest(accessor);
+    showToast("This is done now.");
+    navigate("start");
   };
   return (
     <>
-      <Title text="Approve a request" about="The server only carries it out if others agree." />
-      <Loaded of={found}>
+      <PageTitle text="Approve a request" description="The server only carries it out if others agree." />
+      <QueryResult query={query}>
         {({ request, may }) => {
           const name = request.request_display_name || request.request_entity.name;
           return (
             <Card title={`${name} asks for this`}>
-              <Facts
-                of={[
+              <DescriptionList
+                items={[
                   ["What", request.request_operation],
                   ["Path", <code>{request.request_path}</code>],
                   [
                     "With",
                     request.request_data ? (
-                      <Hidden value={JSON.stringify(request.request_data, null, 2)} label="what they write" />
+                      <MaskedValue value={JSON.stringify(request.request_data, null, 2)} label="what they write" />
                     ) : null,
                   ],
                   [
                     "Approved by",
                     request.authorizations
-                      .map(({ entity_name: each }) => (isMadeUp(each) ? "somebody" : each))
+                      .map(({ entity_name: approver }) => (isGeneratedEntityName(approver) ? "somebody" : approver))
                       .join(", ") || "nobody yet",
                   ],
                 ]}
               />
-              {request.approved && isHeld(accessor) ? (
-                READING.includes(request.request_operation) ? (
+              {request.approved && isPendingApproval(accessor) ? (
+                READ_OPERATIONS.includes(request.request_operation) ? (
                   <p>That is enough: open again what you wanted to see.</p>
                 ) : (
-                  <Form submit="Carry it out" action={finish} />
+                  <Form submitLabel="Carry it out" action={execute} />
                 )
               ) : request.approved ? (
                 <p>That is enough: tell {name} to try again.</p>
-              ) : may(AUTHORIZE, "update") ? (
-                <Form submit="Approve" action={approve} />
+              ) : may(AUTHORIZE_PATH, "update") ? (
+                <Form submitLabel="Approve" action={approve} />
               ) : (
                 <p>
                   You may not approve requests. Whoever manages this server can allow it, with the capability update on{" "}
-                  <code>{AUTHORIZE}</code>.
+                  <code>{AUTHORIZE_PATH}</code>.
                 </p>
               )}
             </Card>
           );
         }}
-      </Loaded>
+      </QueryResult>
     </>
   );
 }

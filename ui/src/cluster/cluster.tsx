@@ -1,47 +1,65 @@
 import type { JSX } from "preact";
-import { get, orNothing } from "../api";
-import { Loaded, useLoaded, useRefresh } from "../parts/loaded";
-import { Title } from "../parts/title";
-import type { SealStatus } from "../start/status";
-import type { Commit } from "./commit";
-import { Commits } from "./commits";
-import { LeaderLink } from "./leader-link";
-import { type Member, Members } from "./members";
+import { get, nullOnClientError } from "../api";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { usePolling, useQuery } from "../components/use-query";
+import type { SealStatus } from "../dashboard/seal-status";
+import { CommitLatencyChart } from "./commit-chart";
+import type { CommitTrace } from "./commit-latency";
+import { type Member, MembersTable } from "./members";
 
-const SECONDS = 3;
+const POLL_INTERVAL_SECONDS = 3;
 
-interface Leader {
+interface LeaderStatus {
   is_self: boolean;
   leader_address: string;
 }
 
-/** The cluster as it is now. */
-export function Cluster(): JSX.Element {
-  const found = useLoaded(async () => {
+/** Shows the Raft cluster's nodes and, on the leader, recent commit latencies. Polls for updates. */
+export function ClusterPage(): JSX.Element {
+  const query = useQuery(async () => {
     const [status, leader, state, traces] = await Promise.all([
       get<SealStatus>("sys/seal-status"),
-      get<Leader>("sys/leader"),
-      orNothing(get<{ servers?: Record<string, Member> }>("sys/storage/raft/autopilot/state")),
-      orNothing(get<{ commits: Commit[] }>("sys/storage/raft/commits?limit=100")),
+      get<LeaderStatus>("sys/leader"),
+      nullOnClientError(get<{ servers?: Record<string, Member> }>("sys/storage/raft/autopilot/state")),
+      nullOnClientError(get<{ commits: CommitTrace[] }>("sys/storage/raft/commits?limit=100")),
     ]);
     return { status, leader, members: Object.values(state?.servers ?? {}), commits: traces?.commits ?? [] };
   }, []);
-  useRefresh(found.reload, SECONDS);
+  usePolling(query.reload, POLL_INTERVAL_SECONDS);
   return (
     <>
-      <Title text="Cluster" />
-      <Loaded of={found}>
+      <PageTitle text="Cluster" />
+      <QueryResult query={query}>
         {({ status, leader, members, commits }) =>
           status.storage_type === "raft" ? (
             <>
-              <Members members={members} />
-              {leader.is_self ? <Commits commits={commits} /> : <LeaderLink address={leader.leader_address} />}
+              <MembersTable members={members} />
+              {leader.is_self ? (
+                <CommitLatencyChart commits={commits} />
+              ) : (
+                <LeaderLink address={leader.leader_address} />
+              )}
             </>
           ) : (
             <p>This server is not a cluster. It stores its data with {status.storage_type}.</p>
           )
         }
-      </Loaded>
+      </QueryResult>
     </>
+  );
+}
+
+/** Renders a link to the leader's cluster page, since only the leader has commit timings. */
+export function LeaderLink({ address }: { address: string }): JSX.Element {
+  return (
+    <p>
+      The leader measures how long commits take.{" "}
+      {/^https?:\/\//.test(address) ? (
+        <a href={`${address}/ui/#/cluster`} rel="noreferrer">
+          Open its page
+        </a>
+      ) : null}
+    </p>
   );
 }

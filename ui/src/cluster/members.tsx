@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
-import { Table } from "../parts/table";
+import { Table } from "../components/table";
 
-/** A node, as autopilot describes it. */
+/** A node in the autopilot state. */
 export interface Member {
   id: string;
   address: string;
@@ -11,22 +11,22 @@ export interface Member {
   last_contact: string;
 }
 
-/** The nodes, and how far each has copied the log. */
-export function Members({ members }: { members: Member[] }): JSX.Element {
-  const newest = Math.max(...members.map((each) => each.last_index));
-  const position = ({ last_index: index }: Member): string =>
-    index < newest ? `${index}, ${newest - index} behind` : `${index}`;
+/** Renders a table of the nodes with their health and replication lag. */
+export function MembersTable({ members }: { members: Member[] }): JSX.Element {
+  const highestIndex = Math.max(...members.map((member) => member.last_index));
+  const formatLogPosition = ({ last_index: index }: Member): string =>
+    index < highestIndex ? `${index}, ${highestIndex - index} behind` : `${index}`;
   return (
     <Table
-      head={["Node", "Address", "Role", "Health", "Log position", "Last contact"]}
-      empty="The leader does not answer, or you may not see its nodes."
-      rows={members.map((each) => [
-        each.id,
-        each.address,
-        each.status === "leader" ? <strong>leader</strong> : each.status,
-        <span class={each.healthy ? "good" : "bad"}>{each.healthy ? "healthy" : "not healthy"}</span>,
-        position(each),
-        each.status === "leader" ? "" : `${each.last_contact} ago`,
+      headers={["Node", "Address", "Role", "Health", "Log position", "Last contact"]}
+      emptyText="The leader does not answer, or you may not see its nodes."
+      rows={members.map((member) => [
+        member.id,
+        member.address,
+        member.status === "leader" ? <strong>leader</strong> : member.status,
+        <span class={member.healthy ? "good" : "bad"}>{member.healthy ? "healthy" : "not healthy"}</span>,
+        formatLogPosition(member),
+        member.status === "leader" ? "" : `${member.last_contact} ago`,
       ])}
     />
   );

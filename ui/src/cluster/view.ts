@@ -1,15 +1,15 @@
 import { Server } from "lucide-preact";
 import type { View } from "../view";
-import { Cluster } from "./cluster";
+import { ClusterPage } from "./cluster";
 
-const STATE = "sys/storage/raft/autopilot/state";
+const AUTOPILOT_STATE_PATH = "sys/storage/raft/autopilot/state";
 
-export const cluster: View = {
+export const clusterView: View = {
   name: "cluster",
   title: "Cluster",
   icon: Server,
   group: "Server",
-  page: Cluster,
-  paths: [STATE],
-  shown: (may) => may(STATE, "read"),
+  page: ClusterPage,
+  capabilityPaths: [AUTOPILOT_STATE_PATH],
+  isVisible: (may) => may(AUTOPILOT_STATE_PATH, "read"),
 };

@@ -2,51 +2,51 @@ import { Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { remove } from "../api";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { Item } from "../parts/item";
-import { useLoaded } from "../parts/loaded";
-import { Opener } from "../parts/opener";
-import { Risky } from "../parts/risky";
-import { moment } from "../parts/words";
-import { type Disabled, disabled, mayRestoreMounts, restore } from "./disabled";
+import { ConfirmButton } from "../components/confirm-button";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
+import { useQuery } from "../components/use-query";
+import { formatDateTime } from "../format";
+import { type DisabledMount, listDisabledMounts, mayRestoreMounts, restoreMount } from "./disabled-mounts";
 
-/** Disabled engines and login methods, for those who may restore them. */
-export function DisabledList(): JSX.Element | null {
-  const found = useLoaded(async () => ((await mayRestoreMounts()) ? disabled() : []), []);
-  if (!found.value?.length) return null;
+/** Lists the disabled mounts that can be restored or purged. Renders nothing if the token may not restore them. */
+export function DisabledMountList(): JSX.Element | null {
+  const query = useQuery(async () => ((await mayRestoreMounts()) ? listDisabledMounts() : []), []);
+  if (!query.value?.length) return null;
   return (
     <section>
       <h2>Disabled</h2>
       <ul class="list">
-        {found.value.map((each) => (
-          <Item
-            key={each.id}
+        {query.value.map((mount) => (
+          <ListItem
+            key={mount.id}
             icon={Trash2}
-            name={each.path}
-            facts={`${each.type}, can be restored until ${moment(each.until)}`}
+            name={mount.path}
+            subtitle={`${mount.type}, can be restored until ${formatDateTime(mount.restorableUntil)}`}
           >
-            <Opener label="Restore" heading={`Restore ${each.path}`}>
-              {(close) => <Restoring mount={each} close={close} />}
-            </Opener>
-            <Risky
-              label={`Delete ${each.path} for good`}
+            <DialogButton label="Restore" heading={`Restore ${mount.path}`}>
+              {(close) => <RestoreMountForm mount={mount} onClose={close} />}
+            </DialogButton>
+            <ConfirmButton
+              label={`Delete ${mount.path} for good`}
               icon={Trash2}
-              question={`Delete everything in ${each.path} for good? Nobody can restore it then.`}
-              action={() => remove(`sys/deletions/${each.id}`).then(found.reload)}
+              question={`Delete everything in ${mount.path} for good? Nobody can restore it then.`}
+              action={() => remove(`sys/deletions/${mount.id}`).then(query.reload)}
             />
-          </Item>
+          </ListItem>
         ))}
       </ul>
     </section>
   );
 }
 
-function Restoring({ mount, close }: { mount: Disabled; close: () => void }): JSX.Element {
+function RestoreMountForm({ mount, onClose }: { mount: DisabledMount; onClose: () => void }): JSX.Element {
   const [path, setPath] = useState(mount.path);
   return (
-    <Form submit="Restore" action={() => restore(mount, path)} cancel={close}>
-      <Field label="Path" required value={path} onText={setPath} />
+    <Form submitLabel="Restore" action={() => restoreMount(mount, path)} onCancel={onClose}>
+      <Field label="Path" required value={path} onValueChange={setPath} />
     </Form>
   );
 }

@@ -1,19 +1,19 @@
 import type { JSX } from "preact";
-import { Title } from "../parts/title";
-import { DisabledList } from "./disabled-list";
+import { PageTitle } from "../components/page-title";
+import { DisabledMountList } from "./disabled-list";
 import { MountTable } from "./mount-table";
 
-/** Secrets engines and login methods, without those that every server has. */
-export function Engines(): JSX.Element {
+/** Lists the secrets engines, auth methods and disabled mounts. */
+export function EnginesPage(): JSX.Element {
   return (
     <>
-      <Title
+      <PageTitle
         text="Engines and logins"
-        about="What this server stores or creates, and how people and programs log in."
+        description="What this server stores or creates, and how people and programs log in."
       />
       <MountTable kind="secret" />
       <MountTable kind="auth" />
-      <DisabledList />
+      <DisabledMountList />
     </>
   );
 }

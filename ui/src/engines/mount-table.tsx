@@ -1,50 +1,52 @@
 import { KeyRound, LogIn, Plus } from "lucide-preact";
 import type { JSX } from "preact";
-import { permissions } from "../may";
-import { Item } from "../parts/item";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Opener } from "../parts/opener";
-import { link } from "../place";
-import { type Kind, mounts } from "./mounts";
-import { NewMount } from "./new-mount";
-import { iconOf, nameOf } from "./types";
+import { fetchCapabilities } from "../capabilities";
+import { DialogButton } from "../components/dialog-button";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { routeHref } from "../router";
+import { engineIcon, engineLabel } from "./engine-types";
+import { listMounts, type MountKind } from "./mounts";
+import { EnableMountForm } from "./new-mount";
 
-/** Every server has these. */
-const OWN_TYPES = /^(ns_)?(system|identity|cubbyhole|token)$/;
+/** Mounts that always exist and are not listed. */
+const BUILT_IN_TYPES = /^(ns_)?(system|identity|cubbyhole|token)$/;
 
-const WORDS = {
+const TEXT_BY_KIND = {
   secret: { title: "Secrets engines", add: "Enable a secrets engine" },
   auth: { title: "Login methods", add: "Enable a login method" },
 };
 
-export function MountTable({ kind }: { kind: Kind }): JSX.Element {
-  const found = useLoaded(async () => {
-    const may = await permissions("sys/mounts/new", "sys/auth/new");
+/** Lists the secrets engines or the auth methods, with a button to enable another. */
+export function MountTable({ kind }: { kind: MountKind }): JSX.Element {
+  const query = useQuery(async () => {
+    const may = await fetchCapabilities("sys/mounts/new", "sys/auth/new");
     const mayEnable = kind === "auth" ? may("sys/auth/new", "update", "sudo") : may("sys/mounts/new", "update");
-    return { mayEnable, all: (await mounts(kind)).filter(({ type }) => !OWN_TYPES.test(type)) };
+    return { mayEnable, mounts: (await listMounts(kind)).filter(({ type }) => !BUILT_IN_TYPES.test(type)) };
   }, []);
-  const { title, add } = WORDS[kind];
+  const { title, add } = TEXT_BY_KIND[kind];
   return (
     <section>
       <div class="page-head">
         <h2>{title}</h2>
-        {found.value?.mayEnable ? (
-          <Opener label={add} icon={Plus}>
-            {(close) => <NewMount kind={kind} close={close} />}
-          </Opener>
+        {query.value?.mayEnable ? (
+          <DialogButton label={add} icon={Plus}>
+            {(close) => <EnableMountForm kind={kind} onClose={close} />}
+          </DialogButton>
         ) : null}
       </div>
-      <Loaded of={found}>
-        {({ all }) =>
-          all.length ? (
+      <QueryResult query={query}>
+        {({ mounts }) =>
+          mounts.length ? (
             <ul class="list">
-              {all.map(({ path, type, description }) => (
-                <Item
+              {mounts.map(({ path, type, description }) => (
+                <ListItem
                   key={path}
-                  icon={kind === "auth" ? LogIn : (iconOf(type) ?? KeyRound)}
+                  icon={kind === "auth" ? LogIn : (engineIcon(type) ?? KeyRound)}
                   name={path}
-                  facts={[kind === "auth" ? type : nameOf(type), description].filter(Boolean).join(", ")}
-                  to={link("engines", kind, path)}
+                  subtitle={[kind === "auth" ? type : engineLabel(type), description].filter(Boolean).join(", ")}
+                  href={routeHref("engines", kind, path)}
                 />
               ))}
             </ul>
@@ -52,7 +54,7 @@ export function MountTable({ kind }: { kind: Kind }): JSX.Element {
             <p class="quiet">There is none yet.</p>
           )
         }
-      </Loaded>
+      </QueryResult>
     </section>
   );
 }

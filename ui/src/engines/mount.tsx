@@ -1,85 +1,93 @@
 import type { JSX } from "preact";
-import { encoded, get, orNothing, remove } from "../api";
-import { permissions } from "../may";
-import { Crumbs } from "../parts/crumbs";
-import { lazy } from "../parts/lazy";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Risky } from "../parts/risky";
-import { Title } from "../parts/title";
-import { say } from "../parts/toast";
-import { afterDeletion } from "../parts/words";
-import { go, link } from "../place";
-import { Users } from "../people/users";
-import { disabled, mayRestoreMounts, restore } from "./disabled";
-import { type Kind, mountAt, settingsPath } from "./mounts";
-import { type Settings, Tuning } from "./tuning";
+import { encodePath, get, nullOnClientError, remove } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { ConfirmButton } from "../components/confirm-button";
+import { lazy } from "../components/lazy";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { showToast } from "../components/toast";
+import { describeRetention } from "../format";
+import { UserpassUsers } from "../identity/userpass-users";
+import { navigate, routeHref } from "../router";
+import { listDisabledMounts, mayRestoreMounts, restoreMount } from "./disabled-mounts";
+import { fetchMountForPath, type MountKind, sysMountPath } from "./mounts";
+import { type TuneConfig, TuneForm } from "./tuning";
 
-const Contents = lazy(async () => (await import("../contents/contents")).Contents);
+const EngineConfig = lazy(async () => (await import("../engine-config/engine-config")).EngineConfig);
 
-/** Pages that show what is in an engine. */
-const CONTENTS: Record<string, string> = {
+/** Engine types that have a dedicated view. */
+const ROUTE_BY_ENGINE_TYPE: Record<string, string> = {
   kv: "secrets",
   generic: "secrets",
   transit: "encryption",
   pki: "certificates",
 };
 
-/** ``path``: secret or auth, and the path of the mount. */
+/** Renders a mount's contents, tuning and Disable button. `path` is `secret/` or `auth/` followed by the mount path. */
 export function MountPage({ path }: { path: string }): JSX.Element {
-  const kind: Kind = path.startsWith("auth/") ? "auth" : "secret";
-  const point = path.slice(kind.length + 1);
-  const settings = settingsPath(kind, point);
-  const found = useLoaded(async () => {
-    const mount = await orNothing(mountAt(kind === "auth" ? `auth/${point}` : point));
-    if (mount?.path !== point) throw new Error("There is no such mount, or you may not use it.");
-    const may = await permissions(settings, `${settings}/tune`);
+  const kind: MountKind = path.startsWith("auth/") ? "auth" : "secret";
+  const mountPath = path.slice(kind.length + 1);
+  const sysPath = sysMountPath(kind, mountPath);
+  const query = useQuery(async () => {
+    const mount = await nullOnClientError(fetchMountForPath(kind === "auth" ? `auth/${mountPath}` : mountPath));
+    if (mount?.path !== mountPath) throw new Error("There is no such mount, or you may not use it.");
+    const may = await fetchCapabilities(sysPath, `${sysPath}/tune`);
     const sudo = kind === "auth" ? ["sudo"] : [];
     return {
       mount,
-      tuned: await orNothing(get<Settings>(`${encoded(settings)}/tune`)),
+      tuneConfig: await nullOnClientError(get<TuneConfig>(`${encodePath(sysPath)}/tune`)),
       mayRestore: Boolean(mount.keep_deleted_for) && (await mayRestoreMounts()),
-      mayTune: may(`${settings}/tune`, "update", ...sudo),
-      mayDisable: may(settings, "delete", ...sudo),
+      mayTune: may(`${sysPath}/tune`, "update", ...sudo),
+      mayDisable: may(sysPath, "delete", ...sudo),
     };
   }, []);
   const disable = async (): Promise<void> => {
-    await remove(encoded(settings));
-    const [last] = found.value?.mayRestore ? await disabled() : [];
-    say(`${point} is disabled.`, last?.kind === kind && last.path === point ? () => restore(last) : undefined);
-    go("engines");
+    await remove(encodePath(sysPath));
+    const [latest] = query.value?.mayRestore ? await listDisabledMounts() : [];
+    showToast(
+      `${mountPath} is disabled.`,
+      latest?.kind === kind && latest.path === mountPath ? () => restoreMount(latest) : undefined,
+    );
+    navigate("engines");
   };
   return (
     <>
-      <Crumbs to={[["#/engines", "Engines and logins"]]} />
-      <Title text={point} />
-      <Loaded of={found}>
-        {({ mount, tuned, mayTune, mayDisable, mayRestore }) => {
-          const contents = CONTENTS[mount.type];
+      <Breadcrumbs links={[["#/engines", "Engines and logins"]]} />
+      <PageTitle text={mountPath} />
+      <QueryResult query={query}>
+        {({ mount, tuneConfig, mayTune, mayDisable, mayRestore }) => {
+          const dedicatedRoute = ROUTE_BY_ENGINE_TYPE[mount.type];
           return (
             <>
               <p>
                 {kind === "auth" ? "Login method" : "Secrets engine"} of the type {mount.type}.{" "}
-                {contents ? (
-                  <a href={contents === "secrets" ? link("secrets", point) : link(contents)}>Show what is in it</a>
+                {dedicatedRoute ? (
+                  <a href={dedicatedRoute === "secrets" ? routeHref("secrets", mountPath) : routeHref(dedicatedRoute)}>
+                    Show what is in it
+                  </a>
                 ) : null}
               </p>
               {kind === "auth" && mount.type === "userpass" ? (
-                <Users mount={point} />
-              ) : contents ? null : (
-                <Contents mount={kind === "auth" ? `auth/${point}` : point} />
+                <UserpassUsers mount={mountPath} />
+              ) : dedicatedRoute ? null : (
+                <EngineConfig mount={kind === "auth" ? `auth/${mountPath}` : mountPath} />
               )}
-              {tuned && mayTune ? <Tuning path={`${encoded(settings)}/tune`} tuned={tuned} kind={kind} /> : null}
+              {tuneConfig && mayTune ? (
+                <TuneForm path={`${encodePath(sysPath)}/tune`} config={tuneConfig} kind={kind} />
+              ) : null}
               {mayDisable ? (
-                <Risky
+                <ConfirmButton
                   label="Disable"
                   action={disable}
-                  question={`Disable ${point}, with everything in it? Its ${kind === "auth" ? "tokens" : "leases"} are revoked. ${afterDeletion(mount.keep_deleted_for, mayRestore)}`}
+                  question={`Disable ${mountPath}, with everything in it? Its ${kind === "auth" ? "tokens" : "leases"} are revoked. ${describeRetention(mount.keep_deleted_for, mayRestore)}`}
                 />
               ) : null}
             </>
           );
         }}
-      </Loaded>
+      </QueryResult>
     </>
   );
 }

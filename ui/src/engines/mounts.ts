@@ -1,29 +1,31 @@
-// Secrets engines and login methods, as far as the token may use them.
+// The secrets engines and auth methods that the token can access.
 
-import { encoded, get } from "../api";
+import { encodePath, get } from "../api";
 
-export type Kind = "secret" | "auth";
+export type MountKind = "secret" | "auth";
 
-/** ``path`` ends in a slash. */
+/** `path` ends in a slash. */
 export interface Mount {
   path: string;
   type: string;
   description: string;
   accessor: string;
   options: { version?: string } | null;
-  /** For how many seconds it, and what is deleted in it, can be restored. Only ``mountAt`` knows this. */
+  /** How long the mount and its deleted secrets stay restorable, in seconds. Only `fetchMountForPath` returns it. */
   keep_deleted_for?: number;
 }
 
-export async function mounts(kind: Kind, type?: string): Promise<Mount[]> {
-  const found = await get<Record<Kind, Record<string, Omit<Mount, "path">>>>("sys/internal/ui/mounts");
-  const all = Object.entries(found[kind]).map(([path, each]) => ({ ...each, path }));
-  return all.filter((each) => !type || each.type === type);
+/** List the secrets engines or auth methods that the token can access, optionally only those of one type. */
+export async function listMounts(kind: MountKind, type?: string): Promise<Mount[]> {
+  const response = await get<Record<MountKind, Record<string, Omit<Mount, "path">>>>("sys/internal/ui/mounts");
+  const mounts = Object.entries(response[kind]).map(([path, info]) => ({ ...info, path }));
+  return mounts.filter((info) => !type || info.type === type);
 }
 
-/** The mount that serves a path. */
-export const mountAt = (path: string): Promise<Mount> => get<Mount>(`sys/internal/ui/mounts/${encoded(path)}`);
+/** Fetch the mount that contains a path. */
+export const fetchMountForPath = (path: string): Promise<Mount> =>
+  get<Mount>(`sys/internal/ui/mounts/${encodePath(path)}`);
 
-/** Where the server keeps the settings of a mount. */
-export const settingsPath = (kind: Kind, path: string): string =>
+/** Return the API path that manages a mount: `sys/mounts/PATH` or `sys/auth/PATH`. */
+export const sysMountPath = (kind: MountKind, path: string): string =>
   `sys/${kind === "auth" ? "auth" : "mounts"}/${path.replace(/\/$/, "")}`;

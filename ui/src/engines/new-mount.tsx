@@ -1,56 +1,58 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { get, orNothing, post } from "../api";
-import { WITH_PASSWORD, WITH_PROVIDER } from "../login/methods";
-import { Check } from "../parts/check";
-import { Choice } from "../parts/choice";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { useLoaded } from "../parts/loaded";
-import { go } from "../place";
-import { type Kind, settingsPath } from "./mounts";
-import { nameOf } from "./types";
+import { get, nullOnClientError, post } from "../api";
+import { Checkbox } from "../components/checkbox";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import { OIDC_METHOD_TYPES, PASSWORD_METHOD_TYPES } from "../login/methods";
+import { navigate } from "../router";
+import { engineLabel } from "./engine-types";
+import { type MountKind, sysMountPath } from "./mounts";
 
-const FIRST = { secret: "kv", auth: "userpass" };
+const DEFAULT_TYPES = { secret: "kv", auth: "userpass" };
 
-export function NewMount({ kind, close }: { kind: Kind; close: () => void }): JSX.Element {
-  const [type, setType] = useState(FIRST[kind]);
+export function EnableMountForm({ kind, onClose }: { kind: MountKind; onClose: () => void }): JSX.Element {
+  const [type, setType] = useState(DEFAULT_TYPES[kind]);
   const [path, setPath] = useState("");
   const [description, setDescription] = useState("");
-  const [versions, setVersions] = useState(true);
+  const [versioned, setVersioned] = useState(true);
   const [listed, setListed] = useState(true);
-  const types = useLoaded(
-    async () => (await orNothing(get<Record<Kind, string[]>>("sys/plugins/catalog")))?.[kind] ?? [],
+  const types = useQuery(
+    async () => (await nullOnClientError(get<Record<MountKind, string[]>>("sys/plugins/catalog")))?.[kind] ?? [],
     [],
   );
-  const mayBeListed = kind === "auth" && [...WITH_PASSWORD, ...WITH_PROVIDER].includes(type);
+  const mayBeListed = kind === "auth" && [...PASSWORD_METHOD_TYPES, ...OIDC_METHOD_TYPES].includes(type);
   const enable = async (): Promise<void> => {
-    const at = (path || type).replace(/\/+$/, "");
-    await post(settingsPath(kind, at), {
+    const mountPath = (path || type).replace(/\/+$/, "");
+    await post(sysMountPath(kind, mountPath), {
       type,
       description,
-      options: type === "kv" ? { version: versions ? "2" : "1" } : {},
+      options: type === "kv" ? { version: versioned ? "2" : "1" } : {},
       config: mayBeListed && listed ? { listing_visibility: "unauth" } : {},
     });
-    go("engines", kind, `${at}/`);
+    navigate("engines", kind, `${mountPath}/`);
   };
   return (
-    <Form action={enable} submit="Enable" cancel={close}>
-      <Choice
+    <Form action={enable} submitLabel="Enable" onCancel={onClose}>
+      <Select
         label="Type"
         value={type}
-        onText={setType}
-        options={(types.value?.length ? types.value : [type]).map((each) => [
-          each,
-          kind === "auth" ? each : nameOf(each),
+        onValueChange={setType}
+        options={(types.value?.length ? types.value : [type]).map((typeName) => [
+          typeName,
+          kind === "auth" ? typeName : engineLabel(typeName),
         ])}
       />
-      <Field label="Path" placeholder={type} value={path} onText={setPath} />
-      <Field label="Description" value={description} onText={setDescription} />
+      <Field label="Path" placeholder={type} value={path} onValueChange={setPath} />
+      <Field label="Description" value={description} onValueChange={setDescription} />
       {type === "kv" ? (
-        <Check label="Keep earlier versions of secrets" checked={versions} onChange={setVersions} />
+        <Checkbox label="Keep earlier versions of secrets" checked={versioned} onChange={setVersioned} />
       ) : null}
-      {mayBeListed ? <Check label="Offer this method on the login page" checked={listed} onChange={setListed} /> : null}
+      {mayBeListed ? (
+        <Checkbox label="Offer this method on the login page" checked={listed} onChange={setListed} />
+      ) : null}
     </Form>
   );
 }

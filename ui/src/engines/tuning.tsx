@@ -1,57 +1,57 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { post } from "../api";
-import { Check } from "../parts/check";
-import { Field } from "../parts/field";
-import { Saving } from "../parts/saving";
-import { duration } from "../parts/words";
-import type { Kind } from "./mounts";
+import { Checkbox } from "../components/checkbox";
+import { Field } from "../components/field";
+import { SaveForm } from "../components/save-form";
+import { formatDuration } from "../format";
+import type { MountKind } from "./mounts";
 
-export interface Settings {
+export interface TuneConfig {
   description: string;
   default_lease_ttl: number;
   max_lease_ttl: number;
   listing_visibility?: string;
 }
 
-/** The settings of a mount. */
-export function Tuning({ path, tuned, kind }: { path: string; tuned: Settings; kind: Kind }): JSX.Element {
-  const [description, setDescription] = useState(tuned.description);
-  const [usual, setUsual] = useState("");
-  const [longest, setLongest] = useState("");
-  const wasListed = tuned.listing_visibility === "unauth";
+/** Renders the form that tunes a mount's description, TTLs and listing visibility. */
+export function TuneForm({ path, config, kind }: { path: string; config: TuneConfig; kind: MountKind }): JSX.Element {
+  const [description, setDescription] = useState(config.description);
+  const [defaultTtl, setDefaultTtl] = useState("");
+  const [maxTtl, setMaxTtl] = useState("");
+  const wasListed = config.listing_visibility === "unauth";
   const [listed, setListed] = useState(wasListed);
   const save = async (): Promise<void> => {
     await post(path, {
       description,
-      ...(usual ? { default_lease_ttl: usual } : {}),
-      ...(longest ? { max_lease_ttl: longest } : {}),
+      ...(defaultTtl ? { default_lease_ttl: defaultTtl } : {}),
+      ...(maxTtl ? { max_lease_ttl: maxTtl } : {}),
       ...(listed !== wasListed ? { listing_visibility: listed ? "unauth" : "" } : {}),
     });
   };
-  const leases = kind === "auth" ? "tokens" : "leases";
+  const leaseNoun = kind === "auth" ? "tokens" : "leases";
   return (
     <section>
       <h2>Settings</h2>
-      <Saving action={save}>
-        <Field label="Description" value={description} onText={setDescription} />
+      <SaveForm action={save}>
+        <Field label="Description" value={description} onValueChange={setDescription} />
         <Field
-          label={`Usual lifetime of ${leases}`}
-          placeholder={duration(tuned.default_lease_ttl)}
-          value={usual}
-          onText={setUsual}
+          label={`Usual lifetime of ${leaseNoun}`}
+          placeholder={formatDuration(config.default_lease_ttl)}
+          value={defaultTtl}
+          onValueChange={setDefaultTtl}
           hint="Such as 30m, 8h or 7d."
         />
         <Field
-          label={`Longest lifetime of ${leases}`}
-          placeholder={duration(tuned.max_lease_ttl)}
-          value={longest}
-          onText={setLongest}
+          label={`Longest lifetime of ${leaseNoun}`}
+          placeholder={formatDuration(config.max_lease_ttl)}
+          value={maxTtl}
+          onValueChange={setMaxTtl}
         />
         {kind === "auth" ? (
-          <Check label="Offer this method on the login page" checked={listed} onChange={setListed} />
+          <Checkbox label="Offer this method on the login page" checked={listed} onChange={setListed} />
         ) : null}
-      </Saving>
+      </SaveForm>
     </section>
   );
 }

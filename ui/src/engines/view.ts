@@ -1,15 +1,15 @@
 import { Blocks } from "lucide-preact";
 import type { View } from "../view";
-import { Engines } from "./engines";
+import { EnginesPage } from "./engines";
 import { MountPage } from "./mount";
 
-export const engines: View = {
+export const enginesView: View = {
   name: "engines",
   title: "Engines",
   icon: Blocks,
   group: "Server",
-  page: Engines,
-  part: MountPage,
-  paths: ["sys/mounts"],
-  shown: (may) => may("sys/mounts", "read"),
+  page: EnginesPage,
+  subpage: MountPage,
+  capabilityPaths: ["sys/mounts"],
+  isVisible: (may) => may("sys/mounts", "read"),
 };

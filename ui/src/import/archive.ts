@@ -1,20 +1,20 @@
-// Exports that are zip archives. Which files they contain tells the product.
+// Parses exports that are zip archives. The file names inside identify the product.
 
 import { strFromU8, unzipSync } from "fflate";
-import { ATTACHED, type Export, Unreadable } from "./item";
-import { json } from "./json";
-import { onePassword } from "./onepassword";
+import { ImportError, type ParsedExport, REASON_ATTACHMENT } from "./item";
+import { parseJsonExport } from "./json";
+import { parseOnePassword } from "./onepassword";
 
-const MOST_BYTES = 256 * 2 ** 20;
+const MAX_UNZIPPED_BYTES = 256 * 2 ** 20;
 
-/** The files with the entries, and who reads them. */
-const READERS: [RegExp, (text: string) => Export][] = [
-  [/^export\.data$/, onePassword],
-  [/^(Proton Pass\/)?data\.json$/, json], // Proton Pass, and Bitwarden with attached files
+/** The file that holds the entries, and its parser. */
+const PARSERS: [RegExp, (text: string) => ParsedExport][] = [
+  [/^export\.data$/, parseOnePassword],
+  [/^(Proton Pass\/)?data\.json$/, parseJsonExport], // Proton Pass, and Bitwarden with attachments
 ];
 
-/** What else people choose, and what to do then. */
-const OTHERS: [RegExp, string][] = [
+/** Files that identify an unsupported archive, with advice for the user. */
+const UNSUPPORTED_ARCHIVES: [RegExp, string][] = [
   [
     /^(Proton Pass\/)?data\.pgp$/,
     "This export of Proton Pass is encrypted. There, choose the file format JSON or CSV.",
@@ -27,31 +27,37 @@ const OTHERS: [RegExp, string][] = [
   [/\.(csv|json|xml)$/, "Unpack this archive, and import the files in it one after the other."],
 ];
 
-/** Files of 1Password and Bitwarden, by the name that people gave them. */
-const attached = (path: string): string | undefined =>
+/** Return the original file name if `path` is a 1Password or Bitwarden attachment. */
+const attachmentName = (path: string): string | undefined =>
   /^(?:files\/(?:.*?__)?|attachments\/.*?\/)([^/]+)$/.exec(path)?.[1];
 
-/** Raises Unreadable. */
-export function archive(bytes: Uint8Array): Export {
+/** Parse a zip export, reporting its attachments as skipped. Throws ImportError if it is damaged or unsupported. */
+export function parseArchive(bytes: Uint8Array): ParsedExport {
   const names: string[] = [];
   let files: Record<string, Uint8Array>;
   try {
     files = unzipSync(bytes, {
       filter: ({ name, originalSize }) => {
         names.push(name);
-        return originalSize <= MOST_BYTES && READERS.some(([pattern]) => pattern.test(name));
+        return originalSize <= MAX_UNZIPPED_BYTES && PARSERS.some(([pattern]) => pattern.test(name));
       },
     });
   } catch {
-    throw new Unreadable("This archive is damaged. Export it again.");
+    throw new ImportError("This archive is damaged. Export it again.");
   }
   const [name = "", data] = Object.entries(files)[0] ?? [];
-  const reader = READERS.find(([pattern]) => pattern.test(name))?.[1];
-  if (!reader || !data) {
-    const known = OTHERS.find(([pattern]) => names.some((each) => pattern.test(each)))?.[1];
-    throw new Unreadable(known ?? "This archive is no export of 1Password, Proton Pass or Bitwarden.");
+  const parser = PARSERS.find(([pattern]) => pattern.test(name))?.[1];
+  if (!parser || !data) {
+    const advice = UNSUPPORTED_ARCHIVES.find(([pattern]) => names.some((entryName) => pattern.test(entryName)))?.[1];
+    throw new ImportError(advice ?? "This archive is no export of 1Password, Proton Pass or Bitwarden.");
   }
-  const found = reader(strFromU8(data));
-  const parts = names.map(attached).filter((each) => each !== undefined);
-  return { ...found, parts: [...found.parts, ...parts.map((each) => ({ name: each, why: ATTACHED }))] };
+  const parsed = parser(strFromU8(data));
+  const attachments = names.map(attachmentName).filter((entryName) => entryName !== undefined);
+  return {
+    ...parsed,
+    skippedParts: [
+      ...parsed.skippedParts,
+      ...attachments.map((entryName) => ({ name: entryName, reason: REASON_ATTACHMENT })),
+    ],
+  };
 }

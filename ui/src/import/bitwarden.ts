@@ -1,17 +1,17 @@
-// Bitwarden's unencrypted JSON export, of a person or of an organization.
+// Parses Bitwarden's unencrypted JSON export, personal or of an organization.
 
 import {
-  ADDRESS,
-  collect,
-  DELETED,
-  type Export,
-  type Item,
-  NOTES,
-  PASSKEY,
-  PASSWORD,
-  TOTP,
-  Unreadable,
-  USER,
+  collectValues,
+  ImportError,
+  type ImportItem,
+  NOTES_FIELD,
+  type ParsedExport,
+  PASSWORD_FIELD,
+  REASON_DELETED,
+  REASON_PASSKEY,
+  TOTP_FIELD,
+  URL_FIELD,
+  USERNAME_FIELD,
 } from "./item";
 
 interface Folder {
@@ -45,37 +45,37 @@ export interface BitwardenExport {
   items: Entry[];
 }
 
-/** Raises Unreadable. */
-export function bitwarden(file: BitwardenExport): Export {
+/** Convert a Bitwarden export to items, skipping trash and passkeys. Throws ImportError if it is encrypted. */
+export function parseBitwarden(file: BitwardenExport): ParsedExport {
   if (file.encrypted) {
-    throw new Unreadable(
+    throw new ImportError(
       "This export is encrypted. In Bitwarden, choose Tools, Export vault, and the file format .json, without a password.",
     );
   }
   const folders = new Map([...(file.folders ?? []), ...(file.collections ?? [])].map(({ id, name }) => [id, name]));
-  const item = (entry: Entry): Item => {
+  const toItem = (entry: Entry): ImportItem => {
     const { login } = entry;
     const folder = folders.get(entry.folderId ?? entry.collectionIds?.[0] ?? "") ?? "";
     return {
-      folders: folder.split("/"), // which is how Bitwarden nests folders
+      folders: folder.split("/"), // Bitwarden nests folders with slashes
       name: entry.name,
-      values: collect([
-        [USER, login?.username],
-        [PASSWORD, login?.password],
-        ...(login?.uris ?? []).map(({ uri }) => [ADDRESS, uri] as const),
-        [TOTP, login?.totp],
-        ...[entry.card, entry.identity, entry.sshKey].flatMap((each) => Object.entries(each ?? {})),
+      values: collectValues([
+        [USERNAME_FIELD, login?.username],
+        [PASSWORD_FIELD, login?.password],
+        ...(login?.uris ?? []).map(({ uri }) => [URL_FIELD, uri] as const),
+        [TOTP_FIELD, login?.totp],
+        ...[entry.card, entry.identity, entry.sshKey].flatMap((details) => Object.entries(details ?? {})),
         ...(entry.fields ?? []).map(({ name, value }) => [name ?? "", value] as const),
-        [NOTES, entry.notes],
+        [NOTES_FIELD, entry.notes],
       ]),
     };
   };
   return {
     product: "Bitwarden",
-    items: file.items.filter(({ deletedDate }) => !deletedDate).map(item),
-    left: file.items.filter(({ deletedDate }) => deletedDate).map(({ name }) => ({ name, why: DELETED })),
-    parts: file.items
+    items: file.items.filter(({ deletedDate }) => !deletedDate).map(toItem),
+    skipped: file.items.filter(({ deletedDate }) => deletedDate).map(({ name }) => ({ name, reason: REASON_DELETED })),
+    skippedParts: file.items
       .filter(({ deletedDate, login }) => !deletedDate && login?.fido2Credentials?.length)
-      .map(({ name }) => ({ name, why: PASSKEY })),
+      .map(({ name }) => ({ name, reason: REASON_PASSKEY })),
   };
 }

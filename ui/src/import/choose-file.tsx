@@ -1,15 +1,15 @@
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
-import { Card } from "../parts/card";
-import { Facts } from "../parts/facts";
-import { More } from "../parts/more";
-import { Problem } from "../parts/problem";
-import type { Export } from "./item";
-import { read } from "./read";
-import type { Table } from "./table";
+import { Card } from "../components/card";
+import { Collapsible } from "../components/collapsible";
+import { DescriptionList } from "../components/description-list";
+import { ErrorMessage } from "../components/error-message";
+import type { ParsedExport } from "./item";
+import { parseExportFile } from "./parse";
+import type { CsvTable } from "./table";
 
-/** How to get a file from each program. */
-const PROGRAMS: [string, string][] = [
+/** How to export from each password manager. */
+const EXPORT_INSTRUCTIONS: [string, string][] = [
   ["Bitwarden", "Tools, Export vault, file format .json. Not the encrypted one."],
   ["KeePass", "File, Export, KeePass XML (2.x)."],
   ["KeePassXC", "Database, Export, XML file or CSV file."],
@@ -26,16 +26,17 @@ const PROGRAMS: [string, string][] = [
   ["Others", "Any CSV file. You can say what its columns contain."],
 ];
 
-export function ChooseFile({ chosen }: { chosen: (found: Export | Table) => void }): JSX.Element {
+/** Renders the file picker, and parses the selected export in the browser. */
+export function ChooseFile({ onParsed }: { onParsed: (parsed: ParsedExport | CsvTable) => void }): JSX.Element {
   const [error, setError] = useState<Error | null>(null);
   const id = useId();
-  const take = async (file: File | undefined): Promise<void> => {
+  const handleFile = async (file: File | undefined): Promise<void> => {
     if (!file) return;
     setError(null);
     try {
-      chosen(read(new Uint8Array(await file.arrayBuffer())));
-    } catch (problem) {
-      setError(problem as Error);
+      onParsed(parseExportFile(new Uint8Array(await file.arrayBuffer())));
+    } catch (failure) {
+      setError(failure as Error);
     }
   };
   return (
@@ -47,13 +48,13 @@ export function ChooseFile({ chosen }: { chosen: (found: Export | Table) => void
           id={id}
           type="file"
           accept=".json,.xml,.1pux,.zip,.csv,.txt"
-          onChange={(event) => void take(event.currentTarget.files?.[0])}
+          onChange={(event) => void handleFile(event.currentTarget.files?.[0])}
         />
       </div>
-      <Problem error={error} />
-      <More label="How to export from your password manager">
-        <Facts of={PROGRAMS} />
-      </More>
+      <ErrorMessage error={error} />
+      <Collapsible label="How to export from your password manager">
+        <DescriptionList items={EXPORT_INSTRUCTIONS} />
+      </Collapsible>
     </Card>
   );
 }

@@ -1,73 +1,75 @@
-// The rows of a table as text, whatever separates its columns and ends its lines.
-//
-// Papa Parse and csv-parse read neither lines that end differently nor KeePass's backslashes with certainty: they drop
-// rows or change passwords without a word. This reader refuses what it cannot read for sure, and names the line.
+// A strict CSV parser.
+// Papa Parse and csv-parse mishandle mixed line endings and KeePass's backslash escapes: they silently drop rows or
+// alter passwords. This parser rejects ambiguous input and reports the line number.
 
-import { Unreadable } from "./item";
+import { ImportError } from "./item";
 
-export interface Row {
-  /** The number of its first line in the file, from 1. */
+export interface CsvRow {
+  /** The 1-based line on which the row starts. */
   line: number;
   cells: string[];
 }
 
-const LINE_END = /\r\n|\r|\n/y;
-const LINE_ENDS = /\r\n|\r|\n/g;
+const LINE_BREAK = /\r\n|\r|\n/y;
+const ALL_LINE_BREAKS = /\r\n|\r|\n/g;
 
-// A cell in quotation marks, and spaces around them, as people type them.
-const QUOTED = {
+// A quoted cell, including any spaces around the quotes.
+const QUOTED_CELL = {
   doubled: / *"([^"]*(?:""[^"]*)*)" */y,
   backslash: / *"([^"\\]*(?:\\["\\][^"\\]*)*)" */y,
 };
-const ESCAPED = { doubled: /"(")/g, backslash: /\\(["\\])/g };
-const PLAIN = { ",": /[^,\r\n]*/y, ";": /[^;\r\n]*/y, "\t": /[^\t\r\n]*/y, "|": /[^|\r\n]*/y };
+const ESCAPE_SEQUENCE = { doubled: /"(")/g, backslash: /\\(["\\])/g };
+const UNQUOTED_CELL = { ",": /[^,\r\n]*/y, ";": /[^;\r\n]*/y, "\t": /[^\t\r\n]*/y, "|": /[^|\r\n]*/y };
 
-export type Separator = keyof typeof PLAIN;
-export const SEPARATORS = Object.keys(PLAIN) as Separator[];
+export type Separator = keyof typeof UNQUOTED_CELL;
+export const SEPARATORS = Object.keys(UNQUOTED_CELL) as Separator[];
 
-export interface Form {
+export interface CsvDialect {
   separator: Separator;
-  /** How a quotation mark within quotation marks is written. */
-  quoting?: keyof typeof QUOTED;
-  /** Whether a space follows each separator, which people type and programs do not write. */
+  /** How a quote is escaped inside a quoted cell. */
+  quoting?: keyof typeof QUOTED_CELL;
+  /** Whether a space follows each separator, as in hand-written files. */
   spaced?: boolean;
 }
 
-/** Yields the rows that are not empty. Line ends within quotation marks stay as they are. Raises Unreadable. */
-export function* rows(text: string, { separator, quoting = "doubled", spaced = false }: Form): Generator<Row> {
-  let place = 0;
+/** Yield the non-empty rows, preserving line breaks inside quoted cells. Throws ImportError on malformed quoting. */
+export function* parseCsvRows(
+  text: string,
+  { separator, quoting = "doubled", spaced = false }: CsvDialect,
+): Generator<CsvRow> {
+  let position = 0;
   let line = 1;
-  const take = (pattern: RegExp): RegExpExecArray | null => {
-    pattern.lastIndex = place;
-    const found = pattern.exec(text);
-    if (found) place = pattern.lastIndex;
-    return found;
+  const consume = (pattern: RegExp): RegExpExecArray | null => {
+    pattern.lastIndex = position;
+    const match = pattern.exec(text);
+    if (match) position = pattern.lastIndex;
+    return match;
   };
-  const cell = (): string => {
-    const start = place;
-    const quoted = take(QUOTED[quoting]);
-    const ends = place === text.length || [separator, "\r", "\n"].includes(text[place] ?? "");
-    if (quoted && ends) {
-      line += quoted[0].match(LINE_ENDS)?.length ?? 0;
-      return (quoted[1] ?? "").replace(ESCAPED[quoting], "$1");
+  const readCell = (): string => {
+    const start = position;
+    const quoted = consume(QUOTED_CELL[quoting]);
+    const atCellEnd = position === text.length || [separator, "\r", "\n"].includes(text[position] ?? "");
+    if (quoted && atCellEnd) {
+      line += quoted[0].match(ALL_LINE_BREAKS)?.length ?? 0;
+      return (quoted[1] ?? "").replace(ESCAPE_SEQUENCE[quoting], "$1");
     }
-    place = start;
-    const plain = take(PLAIN[separator])?.[0] ?? "";
-    if (/^ *"/.test(plain)) {
-      throw new Unreadable(
+    position = start;
+    const unquoted = consume(UNQUOTED_CELL[separator])?.[0] ?? "";
+    if (/^ *"/.test(unquoted)) {
+      throw new ImportError(
         `The quotation marks in line ${line} are not as tables have them. Export the file again, or correct this line: ` +
           'a cell that begins with " ends with one, and has two of them for each one within it.',
       );
     }
-    return plain;
+    return unquoted;
   };
-  while (place < text.length) {
-    const row: Row = { line, cells: [cell()] };
-    while (text[place] === separator) {
-      place += spaced && text[place + 1] === " " ? 2 : 1;
-      row.cells.push(cell());
+  while (position < text.length) {
+    const row: CsvRow = { line, cells: [readCell()] };
+    while (text[position] === separator) {
+      position += spaced && text[position + 1] === " " ? 2 : 1;
+      row.cells.push(readCell());
     }
-    if (take(LINE_END)) line++;
-    if (row.cells.some((each) => each.trim())) yield row;
+    if (consume(LINE_BREAK)) line++;
+    if (row.cells.some((value) => value.trim())) yield row;
   }
 }

@@ -1,6 +1,17 @@
-// Enpass's JSON export.
+// Parses Enpass's JSON export.
 
-import { ADDRESS, ATTACHED, collect, DELETED, type Export, type Item, NOTES, PASSWORD, TOTP, USER } from "./item";
+import {
+  collectValues,
+  type ImportItem,
+  NOTES_FIELD,
+  type ParsedExport,
+  PASSWORD_FIELD,
+  REASON_ATTACHMENT,
+  REASON_DELETED,
+  TOTP_FIELD,
+  URL_FIELD,
+  USERNAME_FIELD,
+} from "./item";
 
 interface Field {
   label: string;
@@ -23,34 +34,46 @@ export interface EnpassExport {
   items: Entry[];
 }
 
-const NAMES: Record<string, string> = { username: USER, password: PASSWORD, url: ADDRESS, totp: TOTP };
+const FIELD_BY_TYPE: Record<string, string> = {
+  username: USERNAME_FIELD,
+  password: PASSWORD_FIELD,
+  url: URL_FIELD,
+  totp: TOTP_FIELD,
+};
 
-/** Templates have several fields of a type. The first one is the user name, the password and so on. */
-function values({ fields = [], note }: Entry): Item["values"] {
-  const shown = fields.filter(({ type, deleted }) => type !== "section" && !deleted);
-  const known = Object.keys(NAMES).flatMap((type) => shown.find((field) => field.type === type) ?? []);
-  const others = shown.filter((field) => !known.includes(field));
-  return collect([
-    ...known.map(({ type, value }) => [NAMES[type] ?? type, value] as const),
-    ...others.map(({ label, type, value }) => [label || type, value] as const),
-    [NOTES, note],
+/**
+ * Collect an entry's values. The first field of each standard type gets the standard name; others keep their labels.
+ */
+function entryValues({ fields = [], note }: Entry): ImportItem["values"] {
+  const active = fields.filter(({ type, deleted }) => type !== "section" && !deleted);
+  const standard = Object.keys(FIELD_BY_TYPE).flatMap((type) => active.find((field) => field.type === type) ?? []);
+  const custom = active.filter((field) => !standard.includes(field));
+  return collectValues([
+    ...standard.map(({ type, value }) => [FIELD_BY_TYPE[type] ?? type, value] as const),
+    ...custom.map(({ label, type, value }) => [label || type, value] as const),
+    [NOTES_FIELD, note],
   ]);
 }
 
-export function enpass(file: EnpassExport): Export {
+/** Convert an Enpass export to items, reporting trashed entries and attachments as skipped. */
+export function parseEnpass(file: EnpassExport): ParsedExport {
   const folders = new Map((file.folders ?? []).map((folder) => [folder.uuid, folder]));
-  const path = (uuid: string | undefined, below: string[] = []): string[] => {
+  const folderPath = (uuid: string | undefined, descendants: string[] = []): string[] => {
     const folder = folders.get(uuid ?? "");
-    if (!folder || below.length > folders.size) return below;
-    return path(folder.parent_uuid, [folder.title, ...below]);
+    if (!folder || descendants.length > folders.size) return descendants;
+    return folderPath(folder.parent_uuid, [folder.title, ...descendants]);
   };
-  const kept = file.items.filter(({ trashed }) => !trashed);
+  const activeEntries = file.items.filter(({ trashed }) => !trashed);
   return {
     product: "Enpass",
-    items: kept.map((entry) => ({ folders: path(entry.folders?.[0]), name: entry.title, values: values(entry) })),
-    left: file.items.filter(({ trashed }) => trashed).map(({ title }) => ({ name: title, why: DELETED })),
-    parts: kept.flatMap(({ title, attachments = [] }) =>
-      attachments.map(({ name = "" }) => ({ name: `${title}: ${name}`, why: ATTACHED })),
+    items: activeEntries.map((entry) => ({
+      folders: folderPath(entry.folders?.[0]),
+      name: entry.title,
+      values: entryValues(entry),
+    })),
+    skipped: file.items.filter(({ trashed }) => trashed).map(({ title }) => ({ name: title, reason: REASON_DELETED })),
+    skippedParts: activeEntries.flatMap(({ title, attachments = [] }) =>
+      attachments.map(({ name = "" }) => ({ name: `${title}: ${name}`, reason: REASON_ATTACHMENT })),
     ),
   };
 }

@@ -1,53 +1,57 @@
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { Crumbs } from "../parts/crumbs";
-import { Title } from "../parts/title";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { PageTitle } from "../components/page-title";
 import { ChooseFile } from "./choose-file";
-import { Columns } from "./columns";
-import { items } from "./entries";
-import type { Export } from "./item";
-import { Preview } from "./preview";
-import { columns, type Table } from "./table";
+import { ColumnMapper } from "./column-mapper";
+import type { ParsedExport } from "./item";
+import { ImportPreview } from "./preview";
+import { type CsvTable, guessColumnKinds } from "./table";
+import { tableToItems } from "./table-items";
 
-/** Brings secrets from a password manager. The file stays in the browser. */
-export function Import(): JSX.Element {
-  const [found, setFound] = useState<Export | Table | null>(null);
-  const again = (): void => setFound(null);
+/** Imports secrets from a password manager's export. The file is parsed in the browser and never uploaded. */
+export function ImportPage(): JSX.Element {
+  const [parsed, setParsed] = useState<ParsedExport | CsvTable | null>(null);
+  const restart = (): void => setParsed(null);
   return (
     <>
-      <Crumbs to={[["#/secrets", "Secrets"]]} />
-      <Title text="Import" about="Bring your passwords from another password manager, a browser or a table." />
-      {!found ? (
-        <ChooseFile chosen={setFound} />
-      ) : "rows" in found ? (
-        <FromTable found={found} again={again} />
+      <Breadcrumbs links={[["#/secrets", "Secrets"]]} />
+      <PageTitle
+        text="Import"
+        description="Bring your passwords from another password manager, a browser or a table."
+      />
+      {!parsed ? (
+        <ChooseFile onParsed={setParsed} />
+      ) : "rows" in parsed ? (
+        <TableImport parsed={parsed} onRestart={restart} />
       ) : (
-        <Preview from={found} again={again} />
+        <ImportPreview source={parsed} onRestart={restart} />
       )}
     </>
   );
 }
 
-function FromTable({ found, again }: { found: Table; again: () => void }): JSX.Element {
-  const [table, setTable] = useState(found);
-  const [kinds, setKinds] = useState(() => columns(found));
-  const from = useMemo(() => ({ product: "", parts: [], ...items(table, kinds) }), [table, kinds]);
-  const name = (heading: number): void => {
-    const next = { ...table, heading };
+/** Shows the column mapping of a CSV file, and the preview that results from it. */
+function TableImport({ parsed, onRestart }: { parsed: CsvTable; onRestart: () => void }): JSX.Element {
+  const [table, setTable] = useState(parsed);
+  const [kinds, setKinds] = useState(() => guessColumnKinds(parsed));
+  const source = useMemo(() => ({ product: "", skippedParts: [], ...tableToItems(table, kinds) }), [table, kinds]);
+  const handleHeaderRowChange = (headerIndex: number): void => {
+    const next = { ...table, headerIndex };
     setTable(next);
-    setKinds(columns(next));
+    setKinds(guessColumnKinds(next));
   };
   return (
     <>
-      <Columns
+      <ColumnMapper
         table={table}
         kinds={kinds}
-        change={setKinds}
-        name={name}
-        escaped={found.escaped ? table.escaped : null}
-        unescape={(escaped) => setTable({ ...table, escaped })}
+        onChange={setKinds}
+        onHeaderRowChange={handleHeaderRowChange}
+        escaped={parsed.escaped ? table.escaped : null}
+        onEscapedChange={(escaped) => setTable({ ...table, escaped })}
       />
-      {kinds.some(Boolean) ? <Preview from={from} again={again} /> : null}
+      {kinds.some(Boolean) ? <ImportPreview source={source} onRestart={onRestart} /> : null}
     </>
   );
 }

@@ -1,56 +1,56 @@
-// What an export of a password manager contains, independent of its format.
+// The format-independent representation of a password manager's export.
 
-/** Names and texts of a secret, in the order in which they are shown. */
+/** A secret's keys and values, in display order. */
 export type Values = Record<string, string>;
 
-export interface Item {
-  /** The names of the folders that contain it, the outermost first. */
+export interface ImportItem {
+  /** The enclosing folders, outermost first. */
   folders: string[];
   name: string;
   values: Values;
 }
 
-/** An entry of the file that is not imported, or a part of one. */
-export interface Left {
+/** An entry, or part of one, that is not imported. */
+export interface SkippedItem {
   name: string;
-  /** A title for all entries with the same reason. */
-  why: string;
+  /** Shown as the heading for all entries that were skipped for this reason. */
+  reason: string;
 }
 
-/** Reasons: entries that were deleted in the other program, and parts that a secret cannot have. */
-export const DELETED = "Deleted before the export";
-export const ATTACHED = "Attached files";
-export const PASSKEY = "Passkeys";
+/** Reasons for skipping an entry or a part of one. */
+export const REASON_DELETED = "Deleted before the export";
+export const REASON_ATTACHMENT = "Attached files";
+export const REASON_PASSKEY = "Passkeys";
 
-export interface Export {
-  /** What has written the file, for people. */
+export interface ParsedExport {
+  /** The display name of the exporting application. */
   product: string;
-  items: Item[];
-  left: Left[];
-  /** Parts of the entries that are left out. */
-  parts: Left[];
+  items: ImportItem[];
+  skipped: SkippedItem[];
+  /** Unsupported parts of imported entries, such as attachments. */
+  skippedParts: SkippedItem[];
 }
 
-/** The names under which all formats store these values. The page shows a code for ``totp``. */
-export const USER = "username";
-export const PASSWORD = "password";
-export const ADDRESS = "url";
-export const TOTP = "totp";
-export const NOTES = "notes";
+/** The standard keys that all formats map to. The UI shows a one-time code for `totp`. */
+export const USERNAME_FIELD = "username";
+export const PASSWORD_FIELD = "password";
+export const URL_FIELD = "url";
+export const TOTP_FIELD = "totp";
+export const NOTES_FIELD = "notes";
 
-/** Collect values, without empty ones. A name that occurs again gets a number. */
-export function collect(pairs: Iterable<readonly [string, unknown]>): Values {
+/** Build a secret's values from pairs, dropping empty values and numbering duplicate names ("url", "url 2"). */
+export function collectValues(pairs: Iterable<readonly [string, unknown]>): Values {
   const values = new Map<string, string>();
-  for (const [given, value] of pairs) {
+  for (const [rawName, value] of pairs) {
     const text = value == null ? "" : String(value);
-    if (!text || (!text.trim() && given !== PASSWORD)) continue; // spaces can be a password
-    const name = given.trim() || "field";
-    let free = name;
-    for (let number = 2; values.has(free); number++) free = `${name} ${number}`;
-    values.set(free, text);
+    if (!text || (!text.trim() && rawName !== PASSWORD_FIELD)) continue; // a password may consist of spaces
+    const name = rawName.trim() || "field";
+    let uniqueName = name;
+    for (let suffix = 2; values.has(uniqueName); suffix++) uniqueName = `${name} ${suffix}`;
+    values.set(uniqueName, text);
   }
   return Object.fromEntries(values);
 }
 
-/** A file that cannot be imported. The message says what to do. */
-export class Unreadable extends Error {}
+/** A file cannot be imported. The message tells the user what to do. */
+export class ImportError extends Error {}

@@ -1,38 +1,46 @@
-// The XML that KeePass 2 and KeePassXC export.
+// Parses the XML export of KeePass 2 and KeePassXC.
 
 import {
-  ADDRESS,
-  ATTACHED,
-  collect,
-  DELETED,
-  type Export,
-  type Item,
-  NOTES,
-  PASSWORD,
-  TOTP,
-  Unreadable,
-  USER,
+  collectValues,
+  ImportError,
+  type ImportItem,
+  NOTES_FIELD,
+  type ParsedExport,
+  PASSWORD_FIELD,
+  REASON_ATTACHMENT,
+  REASON_DELETED,
+  TOTP_FIELD,
+  URL_FIELD,
+  USERNAME_FIELD,
 } from "./item";
-import { otpauth } from "./otpauth";
-import { isReference, REFERENCE_LEFT, references } from "./references";
+import { containsReference, createReferenceResolver, REASON_UNRESOLVED_REFERENCE } from "./references";
 
-const NAMES: Record<string, string> = { UserName: USER, Password: PASSWORD, URL: ADDRESS, Notes: NOTES, otp: TOTP };
-const FIRST = ["UserName", "Password", "URL", "otp"];
-const LAST = "Notes";
+const FIELD_BY_KEY: Record<string, string> = {
+  UserName: USERNAME_FIELD,
+  Password: PASSWORD_FIELD,
+  URL: URL_FIELD,
+  Notes: NOTES_FIELD,
+  otp: TOTP_FIELD,
+};
+const LEADING_KEYS = ["UserName", "Password", "URL", "otp"];
+const TRAILING_KEY = "Notes";
 
-const below = (parent: Element | undefined, name: string): Element[] =>
-  [...(parent?.childNodes ?? [])].filter((each): each is Element => each.nodeName === name);
+const childElements = (parent: Element | undefined, name: string): Element[] =>
+  [...(parent?.childNodes ?? [])].filter((element): element is Element => element.nodeName === name);
 
-const text = (parent: Element | undefined, name: string): string => below(parent, name)[0]?.textContent ?? "";
+const childText = (parent: Element | undefined, name: string): string =>
+  childElements(parent, name)[0]?.textContent ?? "";
 
-/** KeePass keeps the key of a second factor in fields of these names, and an older plugin in two others. */
-function secondFactor(name: string, fields: Map<string, string>): string {
+/**
+ * Remove the TOTP fields of KeePassXC, KeePass and an older plugin from `fields`, and return the key or otpauth URI.
+ */
+function extractTotp(name: string, fields: Map<string, string>): string {
   const take = (key: string): string => {
     const value = fields.get(key) ?? "";
     fields.delete(key);
     return value;
   };
-  const own = take("otp");
+  const otp = take("otp");
   const secret = take("TimeOtp-Secret-Base32");
   const settings = {
     period: take("TimeOtp-Period"),
@@ -43,65 +51,97 @@ function secondFactor(name: string, fields: Map<string, string>): string {
   };
   const seed = take("TOTP Seed");
   const [period, digits] = take("TOTP Settings").split(";");
-  return own || (secret ? otpauth(name, secret, settings) : seed ? otpauth(name, seed, { period, digits }) : "");
+  return (
+    otp || (secret ? toTotpValue(name, secret, settings) : seed ? toTotpValue(name, seed, { period, digits }) : "")
+  );
 }
 
-/** Raises Unreadable. */
-function fieldsOf(entry: Element): Map<string, string> {
-  const strings = below(entry, "String");
-  if (strings.some((each) => below(each, "Value")[0]?.getAttribute("Protected") === "True")) {
-    throw new Unreadable(
+/** Read an entry's string fields. Throws ImportError if any value is encrypted. */
+function readFields(entry: Element): Map<string, string> {
+  const strings = childElements(entry, "String");
+  if (strings.some((element) => childElements(element, "Value")[0]?.getAttribute("Protected") === "True")) {
+    throw new ImportError(
       "The passwords in this file are encrypted. In KeePass, choose File, Export, KeePass XML (2.x).",
     );
   }
-  return new Map(strings.map((each) => [text(each, "Key"), text(each, "Value")]));
+  return new Map(strings.map((element) => [childText(element, "Key"), childText(element, "Value")]));
 }
 
-function item(entry: Element, folders: string[], resolved: (text: string) => string): Item {
-  const fields = new Map([...fieldsOf(entry)].map(([key, value]) => [key, resolved(value)]));
+function toItem(entry: Element, folders: string[], resolveReferences: (text: string) => string): ImportItem {
+  const fields = new Map([...readFields(entry)].map(([key, value]) => [key, resolveReferences(value)]));
   const name = fields.get("Title")?.trim() || "without a title";
   fields.delete("Title");
-  fields.set("otp", secondFactor(name, fields));
-  const others = [...fields.keys()].filter((key) => !FIRST.includes(key) && key !== LAST);
+  fields.set("otp", extractTotp(name, fields));
+  const others = [...fields.keys()].filter((key) => !LEADING_KEYS.includes(key) && key !== TRAILING_KEY);
   return {
     folders,
     name,
-    values: collect([...FIRST, ...others, LAST].map((key) => [NAMES[key] ?? key, fields.get(key)] as const)),
+    values: collectValues(
+      [...LEADING_KEYS, ...others, TRAILING_KEY].map((key) => [FIELD_BY_KEY[key] ?? key, fields.get(key)] as const),
+    ),
   };
 }
 
-/** Raises Unreadable. */
-export function keepass(xml: string): Export {
+/** Parse a KeePass XML export, skipping the recycle bin and history. Throws ImportError if it is incomplete. */
+export function parseKeePassXml(xml: string): ParsedExport {
   const file = new DOMParser().parseFromString(xml, "text/xml");
   const root = file.documentElement;
-  const top = root?.nodeName === "KeePassFile" ? below(below(root, "Root")[0], "Group")[0] : undefined;
+  const rootGroup =
+    root?.nodeName === "KeePassFile" ? childElements(childElements(root, "Root")[0], "Group")[0] : undefined;
   if (root?.nodeName === "pwlist") {
-    throw new Unreadable("This is the XML of KeePass 1.x. There, choose File, Export, CSV File.");
+    throw new ImportError("This is the XML of KeePass 1.x. There, choose File, Export, CSV File.");
   }
-  // Browsers show the first part of a damaged file, with such an element in it.
-  if (!top || file.getElementsByTagName("parsererror").length) {
-    throw new Unreadable("This is no complete export of KeePass. There, choose File, Export, KeePass XML (2.x).");
+  // For malformed XML, browsers return a partial document with a parsererror element.
+  if (!rootGroup || file.getElementsByTagName("parsererror").length) {
+    throw new ImportError("This is no complete export of KeePass. There, choose File, Export, KeePass XML (2.x).");
   }
-  const bin = text(below(root, "Meta")[0], "RecycleBinUUID");
-  const found: Export = { product: "KeePass", items: [], left: [], parts: [] };
-  const entries = [...file.getElementsByTagName("Entry")].filter((each) => each.parentNode?.nodeName === "Group");
-  const resolved = references(entries.map((each) => [text(each, "UUID"), fieldsOf(each)] as const));
+  const recycleBinUuid = childText(childElements(root, "Meta")[0], "RecycleBinUUID");
+  const result: ParsedExport = { product: "KeePass", items: [], skipped: [], skippedParts: [] };
+  const entries = [...file.getElementsByTagName("Entry")].filter((element) => element.parentNode?.nodeName === "Group");
+  const resolveReferences = createReferenceResolver(
+    entries.map((element) => [childText(element, "UUID"), readFields(element)] as const),
+  );
   const visit = (group: Element, folders: string[], deleted: boolean): void => {
-    for (const each of below(group, "Entry")) {
-      const entry = item(each, folders, resolved);
-      if (deleted || isReference(entry.values[PASSWORD])) {
-        found.left.push({ name: entry.name, why: deleted ? DELETED : REFERENCE_LEFT });
+    for (const element of childElements(group, "Entry")) {
+      const entry = toItem(element, folders, resolveReferences);
+      if (deleted || containsReference(entry.values[PASSWORD_FIELD])) {
+        result.skipped.push({ name: entry.name, reason: deleted ? REASON_DELETED : REASON_UNRESOLVED_REFERENCE });
         continue;
       }
-      found.items.push(entry);
-      found.parts.push(
-        ...below(each, "Binary").map((file) => ({ name: `${entry.name}: ${text(file, "Key")}`, why: ATTACHED })),
+      result.items.push(entry);
+      result.skippedParts.push(
+        ...childElements(element, "Binary").map((file) => ({
+          name: `${entry.name}: ${childText(file, "Key")}`,
+          reason: REASON_ATTACHMENT,
+        })),
       );
     }
-    for (const each of below(group, "Group")) {
-      visit(each, [...folders, text(each, "Name")], deleted || text(each, "UUID") === bin);
+    for (const element of childElements(group, "Group")) {
+      visit(
+        element,
+        [...folders, childText(element, "Name")],
+        deleted || childText(element, "UUID") === recycleBinUuid,
+      );
     }
   };
-  visit(top, [], false); // without the name of the database
-  return found;
+  visit(rootGroup, [], false); // the root group is the database, not a folder
+  return result;
+}
+
+interface TotpSettings {
+  period?: string | undefined;
+  digits?: string | undefined;
+  algorithm?: string | undefined;
+}
+
+/** Return `secret` as is or, if any setting differs from the TOTP defaults, as an otpauth:// URI. */
+export function toTotpValue(name: string, secret: string, { period, digits, algorithm }: TotpSettings): string {
+  const nonDefault = Object.entries({
+    period: period === "30" ? "" : period,
+    digits: digits === "6" ? "" : digits,
+    algorithm: algorithm === "SHA1" ? "" : algorithm,
+  }).filter((pair): pair is [string, string] => Boolean(pair[1]));
+  if (!nonDefault.length) return secret;
+  const query = new URLSearchParams([["secret", secret.replace(/\s/g, "")], ...nonDefault]);
+  return `otpauth://totp/${encodeURIComponent(name)}?${query}`;
 }

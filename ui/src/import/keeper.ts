@@ -1,6 +1,14 @@
-// Keeper's JSON export. Its tables are read by table.ts.
+// Parses Keeper's JSON export. table.ts handles its CSV export.
 
-import { ADDRESS, collect, type Export, NOTES, PASSWORD, TOTP, USER } from "./item";
+import {
+  collectValues,
+  NOTES_FIELD,
+  type ParsedExport,
+  PASSWORD_FIELD,
+  TOTP_FIELD,
+  URL_FIELD,
+  USERNAME_FIELD,
+} from "./item";
 
 export interface KeeperExport {
   records: {
@@ -14,29 +22,32 @@ export interface KeeperExport {
   }[];
 }
 
-/** The name of an own field, which is written as it is, or as ``$type:label:number``. */
-export function keeperField(name: string): string {
-  if (name === "TFC:Keeper") return TOTP;
+/** Return the key for a Keeper custom field, whose name is either plain or `$type:label:number`. */
+export function keeperFieldName(name: string): string {
+  if (name === "TFC:Keeper") return TOTP_FIELD;
   const [, type = "", label] = /^\$([^:]*)(?::([^:]*))?/.exec(name) ?? [];
-  return type === "oneTimeCode" ? TOTP : label || type || name;
+  return type === "oneTimeCode" ? TOTP_FIELD : label || type || name;
 }
 
-const text = (value: unknown): unknown => (typeof value === "object" && value ? JSON.stringify(value) : value);
+const stringifyObject = (value: unknown): unknown =>
+  typeof value === "object" && value ? JSON.stringify(value) : value;
 
-export function keeper({ records }: KeeperExport): Export {
+export function parseKeeper({ records }: KeeperExport): ParsedExport {
   const items = records.map((record) => {
     const { folder, shared_folder } = record.folders?.[0] ?? {};
     return {
-      folders: [shared_folder, folder].flatMap((each) => each?.split("\\") ?? []),
+      folders: [shared_folder, folder].flatMap((path) => path?.split("\\") ?? []),
       name: record.title,
-      values: collect([
-        [USER, record.login],
-        [PASSWORD, record.password],
-        [ADDRESS, record.login_url],
-        ...Object.entries(record.custom_fields ?? {}).map(([name, value]) => [keeperField(name), text(value)] as const),
-        [NOTES, record.notes],
+      values: collectValues([
+        [USERNAME_FIELD, record.login],
+        [PASSWORD_FIELD, record.password],
+        [URL_FIELD, record.login_url],
+        ...Object.entries(record.custom_fields ?? {}).map(
+          ([name, value]) => [keeperFieldName(name), stringifyObject(value)] as const,
+        ),
+        [NOTES_FIELD, record.notes],
       ]),
     };
   });
-  return { product: "Keeper", items, left: [], parts: [] };
+  return { product: "Keeper", items, skipped: [], skippedParts: [] };
 }

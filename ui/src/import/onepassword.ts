@@ -1,8 +1,18 @@
-// 1Password's unencrypted export: a zip archive (.1pux) whose export.data is JSON.
+// Parses 1Password's unencrypted export: a zip archive (.1pux) with JSON in export.data.
 
-import { ADDRESS, collect, DELETED, type Export, type Item, NOTES, PASSWORD, TOTP, USER } from "./item";
+import {
+  collectValues,
+  type ImportItem,
+  NOTES_FIELD,
+  type ParsedExport,
+  PASSWORD_FIELD,
+  REASON_DELETED,
+  TOTP_FIELD,
+  URL_FIELD,
+  USERNAME_FIELD,
+} from "./item";
 
-/** ``value`` has one key, which names the type. */
+/** `value` has one key, which names the type. */
 interface Field {
   title?: string;
   id?: string;
@@ -27,8 +37,8 @@ interface Vault {
   items: (Entry | { item: Entry })[];
 }
 
-/** The value of a field as text. Dates are seconds since 1970, or a year and a month such as 202612. */
-function shown({ value = {} }: Field): string {
+/** Format a field's value as text. Dates are Unix seconds, or a year and month such as 202612. */
+function fieldText({ value = {} }: Field): string {
   const [type, content] = Object.entries(value)[0] ?? ["", ""];
   if (content == null || content === "") return "";
   if (type === "date") return new Date(Number(content) * 1000).toISOString().slice(0, 10);
@@ -42,37 +52,37 @@ function shown({ value = {} }: Field): string {
   return String(content);
 }
 
-function item({ overview, details }: Entry, folder: string): Item {
+function toItem({ overview, details }: Entry, folder: string): ImportItem {
   const login = (kind: string): unknown => details.loginFields?.find(({ designation }) => designation === kind)?.value;
   const fields = (details.sections ?? []).flatMap((section) => section.fields ?? []);
-  const codes = fields.filter(({ value }) => "totp" in (value ?? {}));
-  const others = fields.filter((field) => !codes.includes(field) && !("file" in (field.value ?? {})));
-  const addresses = new Set([overview.url, ...(overview.urls ?? []).map(({ url }) => url)]);
+  const totpFields = fields.filter(({ value }) => "totp" in (value ?? {}));
+  const others = fields.filter((field) => !totpFields.includes(field) && !("file" in (field.value ?? {})));
+  const urls = new Set([overview.url, ...(overview.urls ?? []).map(({ url }) => url)]);
   return {
     folders: [folder],
     name: overview.title?.trim() || "without a title",
-    values: collect([
-      [USER, login("username")],
-      [PASSWORD, login("password") || details.password],
-      ...[...addresses].map((address) => [ADDRESS, address] as const),
-      ...codes.map((field) => [TOTP, shown(field)] as const),
-      ...others.map((field) => [field.title || field.id || "", shown(field)] as const),
-      [NOTES, details.notesPlain],
+    values: collectValues([
+      [USERNAME_FIELD, login("username")],
+      [PASSWORD_FIELD, login("password") || details.password],
+      ...[...urls].map((url) => [URL_FIELD, url] as const),
+      ...totpFields.map((field) => [TOTP_FIELD, fieldText(field)] as const),
+      ...others.map((field) => [field.title || field.id || "", fieldText(field)] as const),
+      [NOTES_FIELD, details.notesPlain],
     ]),
   };
 }
 
-/** ``data``: the text of export.data. */
-export function onePassword(data: string): Export {
-  const found: Export = { product: "1Password", items: [], left: [], parts: [] };
+/** Parse the contents of export.data, skipping trashed entries. */
+export function parseOnePassword(data: string): ParsedExport {
+  const result: ParsedExport = { product: "1Password", items: [], skipped: [], skippedParts: [] };
   const { accounts } = JSON.parse(data) as { accounts: { vaults: Vault[] }[] };
   for (const vault of accounts.flatMap(({ vaults }) => vaults)) {
-    for (const each of vault.items) {
-      const entry = "item" in each ? each.item : each;
-      const read = item(entry, vault.attrs.name);
-      if (entry.trashed) found.left.push({ name: read.name, why: DELETED });
-      else found.items.push(read);
+    for (const record of vault.items) {
+      const entry = "item" in record ? record.item : record;
+      const item = toItem(entry, vault.attrs.name);
+      if (entry.trashed) result.skipped.push({ name: item.name, reason: REASON_DELETED });
+      else result.items.push(item);
     }
   }
-  return found;
+  return result;
 }

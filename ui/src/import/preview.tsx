@@ -1,53 +1,55 @@
 import { FileKey } from "lucide-preact";
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { Card } from "../parts/card";
-import { Choice } from "../parts/choice";
-import { Empty } from "../parts/empty";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { Item as Row } from "../parts/item";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { LongList } from "../parts/long-list";
-import { More } from "../parts/more";
-import { useUnsaved } from "../place";
-import { kvMounts, toKv } from "../secrets/kv";
-import { named, writable } from "../secrets/reach";
-import type { Export } from "./item";
-import { LeftOut } from "./left-out";
-import { plan } from "./places";
-import { Result } from "./result";
-import { type Outcome, write } from "./write";
+import { Card } from "../components/card";
+import { Collapsible } from "../components/collapsible";
+import { EmptyState } from "../components/empty-state";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { ListItem as Row } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import { VirtualList } from "../components/virtual-list";
+import { useUnsavedChangesWarning } from "../router";
+import { findWritableLocations, formatLocation } from "../secrets/accessible-paths";
+import { listKvMounts, toKvMount } from "../secrets/kv";
+import type { ParsedExport } from "./item";
+import { planImport } from "./plan";
+import { ImportResult } from "./result";
+import { SkippedList } from "./skipped-list";
+import { type ImportOutcome, importSecrets } from "./write";
 
 interface Props {
-  from: Export;
-  /** Choose another file. */
-  again: () => void;
+  source: ParsedExport;
+  /** Returns to the file picker. */
+  onRestart: () => void;
 }
 
-const count = (number: number, one: string, more = `${one}s`): string => `${number} ${number === 1 ? one : more}`;
+const pluralize = (count: number, singular: string, plural = `${singular}s`): string =>
+  `${count} ${count === 1 ? singular : plural}`;
 
-/** What will be written, and where. */
-export function Preview({ from, again }: Props): JSX.Element {
-  const places = useLoaded(async () => writable((await kvMounts()).map(toKv)), []);
-  const [chosen, setChosen] = useState("0");
+/** Previews the secrets to import, lets the user choose a destination, runs the import and shows its result. */
+export function ImportPreview({ source, onRestart }: Props): JSX.Element {
+  const destinations = useQuery(async () => findWritableLocations((await listKvMounts()).map(toKvMount)), []);
+  const [selectedIndex, setSelectedIndex] = useState("0");
   const [folder, setFolder] = useState("");
-  const [done, setDone] = useState(0);
-  const [outcome, setOutcome] = useState<Outcome | null>(null);
-  const place = places.value?.[Number(chosen)];
-  const { secrets, left } = useMemo(() => {
-    const planned = plan(from.items, (place?.folder ?? "") + folder);
-    return { ...planned, left: [...from.left, ...planned.left] };
-  }, [from, folder, place]);
-  const entries = count(secrets.length + left.length, "entry", "entries");
-  const others = [...left, ...from.parts];
-  useUnsaved(!outcome);
+  const [doneCount, setDoneCount] = useState(0);
+  const [outcome, setOutcome] = useState<ImportOutcome | null>(null);
+  const destination = destinations.value?.[Number(selectedIndex)];
+  const { secrets, skipped } = useMemo(() => {
+    const planned = planImport(source.items, (destination?.folder ?? "") + folder);
+    return { ...planned, skipped: [...source.skipped, ...planned.skipped] };
+  }, [source, folder, destination]);
+  const entries = pluralize(secrets.length + skipped.length, "entry", "entries");
+  const allSkipped = [...skipped, ...source.skippedParts];
+  useUnsavedChangesWarning(!outcome);
   return (
-    <Loaded of={places}>
-      {(all) => {
-        if (!place) {
+    <QueryResult query={destinations}>
+      {(options) => {
+        if (!destination) {
           return (
-            <Empty
+            <EmptyState
               icon={FileKey}
               title="There is no place where you may write secrets"
               text="They need an engine of the type kv, and a policy that lets you write there."
@@ -55,60 +57,69 @@ export function Preview({ from, again }: Props): JSX.Element {
               <a class="button main" href="#/secrets">
                 Secrets
               </a>
-            </Empty>
+            </EmptyState>
           );
         }
         if (outcome) {
-          return <Result mount={place.kv.path} outcome={outcome} entries={entries} left={others} again={again} />;
+          return (
+            <ImportResult
+              mount={destination.kv.path}
+              outcome={outcome}
+              entryCountText={entries}
+              skipped={allSkipped}
+              onRestart={onRestart}
+            />
+          );
         }
-        const begin = async (): Promise<void> => setOutcome(await write(place.kv, secrets, setDone));
+        const startImport = async (): Promise<void> =>
+          setOutcome(await importSecrets(destination.kv, secrets, setDoneCount));
         return (
-          <Card title={`${count(secrets.length, "secret")} will be written`}>
+          <Card title={`${pluralize(secrets.length, "secret")} will be written`}>
             <p>
-              {from.product ? `This export of ${from.product}` : "This table"} has {entries}.
+              {source.product ? `This export of ${source.product}` : "This table"} has {entries}.
             </p>
-            {others.length ? (
-              <More label={`Not imported: ${others.length}`}>
-                <LeftOut left={others} />
-              </More>
+            {allSkipped.length ? (
+              <Collapsible label={`Not imported: ${allSkipped.length}`}>
+                <SkippedList skipped={allSkipped} />
+              </Collapsible>
             ) : null}
             <Form
-              submit={`Write ${count(secrets.length, "secret")}`}
-              action={begin}
-              mayNot={!secrets.length}
-              cancel={again}
+              submitLabel={`Write ${pluralize(secrets.length, "secret")}`}
+              action={startImport}
+              hideSubmit={!secrets.length}
+              onCancel={onRestart}
             >
               <div class="sides">
-                {all.length > 1 ? (
-                  <Choice
+                {options.length > 1 ? (
+                  <Select
                     label="Where"
-                    value={chosen}
-                    options={all.map((each, number) => [String(number), named(each)])}
-                    onText={setChosen}
+                    value={selectedIndex}
+                    options={options.map((location, index) => [String(index), formatLocation(location)])}
+                    onValueChange={setSelectedIndex}
                   />
                 ) : null}
                 <Field
                   label="Folder"
                   value={folder}
-                  onText={setFolder}
+                  onValueChange={setFolder}
                   hint="The folders of your file come below it. What is there already stays as it is."
                 />
               </div>
-              {done ? <progress value={done} max={secrets.length} aria-label="Written" /> : null}
+              {doneCount ? <progress value={doneCount} max={secrets.length} aria-label="Written" /> : null}
             </Form>
-            <LongList label="Secrets" items={secrets}>
+            <VirtualList label="Secrets" items={secrets}>
               {({ path, values }, attributes) => (
                 <Row
                   icon={FileKey}
-                  name={place.kv.path + path}
-                  facts={Object.keys(values).join(", ")}
+                  name={destination.kv.path + path}
+                  subtitle={Object.keys(values).join(", ")}
                   {...attributes}
                 />
               )}
-            </LongList>
+            </VirtualList>
           </Card>
         );
       }}
-    </Loaded>
+    </QueryResult>
   );
 }

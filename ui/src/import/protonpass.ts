@@ -1,17 +1,17 @@
-// Proton Pass's JSON export, which is in a zip archive.
+// Parses Proton Pass's JSON export.
 
 import {
-  ADDRESS,
-  collect,
-  DELETED,
-  type Export,
-  type Item,
-  NOTES,
-  PASSKEY,
-  PASSWORD,
-  TOTP,
-  Unreadable,
-  USER,
+  collectValues,
+  ImportError,
+  type ImportItem,
+  NOTES_FIELD,
+  type ParsedExport,
+  PASSWORD_FIELD,
+  REASON_DELETED,
+  REASON_PASSKEY,
+  TOTP_FIELD,
+  URL_FIELD,
+  USERNAME_FIELD,
 } from "./item";
 
 interface Field {
@@ -20,7 +20,7 @@ interface Field {
 }
 
 interface Entry {
-  /** 2: in the trash. */
+  /** See STATE_TRASHED. */
   state: number;
   aliasEmail?: string | null;
   data: {
@@ -35,51 +35,53 @@ export interface ProtonPassExport {
   vaults: Record<string, { name: string; items: Entry[] }>;
 }
 
-const TRASHED = 2;
-const KNOWN = ["itemUsername", "itemEmail", "username", "password", "urls", "totpUri", "passkeys"];
+const STATE_TRASHED = 2;
+const LOGIN_KEYS = ["itemUsername", "itemEmail", "username", "password", "urls", "totpUri", "passkeys"];
 
-const own = (fields: Field[] = []): [string, unknown][] =>
+const customFields = (fields: Field[] = []): [string, unknown][] =>
   fields.map(({ fieldName, data }) => [fieldName, data.content ?? data.totpUri]);
 
-/** What cards, identities and others have: texts, and lists of own fields, also in sections. */
-const details = (content: Record<string, unknown>): [string, unknown][] =>
+/** Return the fields of cards, identities and other types: scalar values, and custom fields, including in sections. */
+const nonLoginFields = (content: Record<string, unknown>): [string, unknown][] =>
   Object.entries(content)
-    .filter(([name]) => !KNOWN.includes(name))
+    .filter(([name]) => !LOGIN_KEYS.includes(name))
     .flatMap(([name, value]): [string, unknown][] => {
       if (!Array.isArray(value)) return typeof value === "object" ? [] : [[name, value]];
-      return value.flatMap((each: Field & { sectionFields?: Field[] }) => own(each.sectionFields ?? [each]));
+      return value.flatMap((field: Field & { sectionFields?: Field[] }) =>
+        customFields(field.sectionFields ?? [field]),
+      );
     });
 
-function values({ aliasEmail, data: { metadata, extraFields, content } }: Entry): Item["values"] {
-  const user = content.itemUsername || content.username; // older versions have one field for both
-  return collect([
-    [USER, user || content.itemEmail],
-    [PASSWORD, content.password],
-    ...(content.urls ?? []).map((url) => [ADDRESS, url] as const),
-    [TOTP, content.totpUri],
+function entryValues({ aliasEmail, data: { metadata, extraFields, content } }: Entry): ImportItem["values"] {
+  const user = content.itemUsername || content.username; // older versions have one field for username and email
+  return collectValues([
+    [USERNAME_FIELD, user || content.itemEmail],
+    [PASSWORD_FIELD, content.password],
+    ...(content.urls ?? []).map((url) => [URL_FIELD, url] as const),
+    [TOTP_FIELD, content.totpUri],
     ["email", (user && content.itemEmail) || aliasEmail],
-    ...details(content),
-    ...own(extraFields),
-    [NOTES, metadata.note],
+    ...nonLoginFields(content),
+    ...customFields(extraFields),
+    [NOTES_FIELD, metadata.note],
   ]);
 }
 
-/** Raises Unreadable. */
-export function protonPass({ encrypted, vaults }: ProtonPassExport): Export {
+/** Convert a Proton Pass export to items, with a folder for each vault. Throws ImportError if it is encrypted. */
+export function parseProtonPass({ encrypted, vaults }: ProtonPassExport): ParsedExport {
   if (encrypted) {
-    throw new Unreadable("This export of Proton Pass is encrypted. There, choose the file format JSON or CSV.");
+    throw new ImportError("This export of Proton Pass is encrypted. There, choose the file format JSON or CSV.");
   }
-  const found: Export = { product: "Proton Pass", items: [], left: [], parts: [] };
+  const result: ParsedExport = { product: "Proton Pass", items: [], skipped: [], skippedParts: [] };
   for (const vault of Object.values(vaults)) {
     for (const entry of vault.items) {
       const { name } = entry.data.metadata;
-      if (entry.state === TRASHED) {
-        found.left.push({ name, why: DELETED });
+      if (entry.state === STATE_TRASHED) {
+        result.skipped.push({ name, reason: REASON_DELETED });
         continue;
       }
-      found.items.push({ folders: [vault.name], name, values: values(entry) });
-      if (entry.data.content.passkeys?.length) found.parts.push({ name, why: PASSKEY });
+      result.items.push({ folders: [vault.name], name, values: entryValues(entry) });
+      if (entry.data.content.passkeys?.length) result.skippedParts.push({ name, reason: REASON_PASSKEY });
     }
   }
-  return found;
+  return result;
 }

@@ -1,27 +1,28 @@
-// KeePass's references: ``{REF:P@I:UUID}`` stands for the password of the entry with this UUID.
+// KeePass field references: `{REF:P@I:UUID}` stands for the password of the entry with that UUID.
 
 const REFERENCE = /\{REF:([TUPAN])@I:([0-9A-F]{32})\}/gi;
-const ANY = /\{REF:[TUPAN]@[TUPANIO]:/i;
-const FIELDS: Record<string, string> = { T: "Title", U: "UserName", P: "Password", A: "URL", N: "Notes" };
+const ANY_REFERENCE = /\{REF:[TUPAN]@[TUPANIO]:/i;
+const FIELD_BY_CODE: Record<string, string> = { T: "Title", U: "UserName", P: "Password", A: "URL", N: "Notes" };
 
-/** References can lead to others. */
-const DEEPEST = 3;
+/** References can be nested or circular. */
+const MAX_REFERENCE_DEPTH = 3;
 
-/** Why an entry is left out whose password is elsewhere. */
-export const REFERENCE_LEFT = "The password refers to an entry that is not found";
+export const REASON_UNRESOLVED_REFERENCE = "The password refers to an entry that is not found";
 
-export const isReference = (text: string | undefined): boolean => ANY.test(text ?? "");
+export const containsReference = (text: string | undefined): boolean => ANY_REFERENCE.test(text ?? "");
 
-const hex = (uuid: string): string =>
+const base64ToHex = (uuid: string): string =>
   [...atob(uuid)].map((letter) => letter.charCodeAt(0).toString(16).padStart(2, "0")).join("");
 
-/** Replaces references in texts by what they stand for. ``entries``: their fields, by their UUIDs in Base64. */
-export function references(entries: Iterable<readonly [string, Map<string, string>]>): (text: string) => string {
-  const known = new Map([...entries].map(([uuid, fields]) => [hex(uuid), fields]));
-  const resolved = (text: string, depth: number): string =>
-    text.replace(REFERENCE, (whole, field: string, uuid: string) => {
-      const found = known.get(uuid.toLowerCase())?.get(FIELDS[field.toUpperCase()] ?? "");
-      return found === undefined || depth === DEEPEST ? whole : resolved(found, depth + 1);
+/** Return a function that expands the references in a text. `entries` has each entry's base64 UUID and fields. */
+export function createReferenceResolver(
+  entries: Iterable<readonly [string, Map<string, string>]>,
+): (text: string) => string {
+  const fieldsByUuid = new Map([...entries].map(([uuid, fields]) => [base64ToHex(uuid), fields]));
+  const resolve = (text: string, depth: number): string =>
+    text.replace(REFERENCE, (reference, field: string, uuid: string) => {
+      const value = fieldsByUuid.get(uuid.toLowerCase())?.get(FIELD_BY_CODE[field.toUpperCase()] ?? "");
+      return value === undefined || depth === MAX_REFERENCE_DEPTH ? reference : resolve(value, depth + 1);
     });
-  return (text) => resolved(text, 0);
+  return (text) => resolve(text, 0);
 }

@@ -1,66 +1,73 @@
 import type { JSX } from "preact";
-import { Button } from "../parts/button";
-import { Card } from "../parts/card";
-import { First, MOST_ROWS } from "../parts/first";
-import { Problem } from "../parts/problem";
-import { link } from "../place";
-import type { Left } from "./item";
-import { LeftOut } from "./left-out";
-import type { Outcome } from "./write";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { ErrorMessage } from "../components/error-message";
+import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { routeHref } from "../router";
+import type { SkippedItem } from "./item";
+import { SkippedList } from "./skipped-list";
+import type { ImportOutcome } from "./write";
 
 interface Props {
   mount: string;
-  outcome: Outcome;
-  /** How many the file has, in words. */
-  entries: string;
-  /** What the import has left out. */
-  left: Left[];
-  again: () => void;
+  outcome: ImportOutcome;
+  /** Such as "12 entries". */
+  entryCountText: string;
+
+  skipped: SkippedItem[];
+  onRestart: () => void;
 }
 
-export function Result({ mount, outcome: { written, kept, failed }, entries, left, again }: Props): JSX.Element {
+/** Reports which secrets were written, already existed, failed or were skipped. */
+export function ImportResult({
+  mount,
+  outcome: { written, alreadyExisted, failed },
+  entryCountText,
+  skipped,
+  onRestart,
+}: Props): JSX.Element {
   return (
     <Card title={written.length === 1 ? "1 secret is written" : `${written.length} secrets are written`}>
-      <p>The file has {entries}.</p>
+      <p>The file has {entryCountText}.</p>
       <p>
         <strong>
-          Delete the exported file {failed.length || left.length ? "once you need nothing else of it" : "now"}
+          Delete the exported file {failed.length || skipped.length ? "once you need nothing else of it" : "now"}
         </strong>
         , because anybody can read the passwords in it.
       </p>
       {failed.length ? (
         <>
           <h3>Not written: {failed.length}</h3>
-          <Problem error={failed[0]?.[1] ?? null} />
-          <Paths of={failed.map(([path]) => path)} mount={mount} />
+          <ErrorMessage error={failed[0]?.[1] ?? null} />
+          <PathList paths={failed.map(([path]) => path)} mount={mount} />
           <p>You can import the file again afterwards: only what is missing will be written.</p>
         </>
       ) : null}
-      {kept.length ? (
+      {alreadyExisted.length ? (
         <>
-          <h3>Left as they were, because they exist: {kept.length}</h3>
-          <Paths of={kept} mount={mount} />
+          <h3>Left as they were, because they exist: {alreadyExisted.length}</h3>
+          <PathList paths={alreadyExisted} mount={mount} />
         </>
       ) : null}
-      <LeftOut left={left} />
+      <SkippedList skipped={skipped} />
       <div class="buttons">
-        <a class="button main" href={link("secrets", mount)}>
+        <a class="button main" href={routeHref("secrets", mount)}>
           Show the secrets
         </a>
-        <Button label="Import another file" onClick={again} />
+        <Button label="Import another file" onClick={onRestart} />
       </div>
     </Card>
   );
 }
 
-function Paths({ of, mount }: { of: string[]; mount: string }): JSX.Element {
+function PathList({ paths, mount }: { paths: string[]; mount: string }): JSX.Element {
   return (
     <>
-      <First of={of.length} />
+      <TruncationNotice total={paths.length} />
       <ul>
-        {of.slice(0, MOST_ROWS).map((path) => (
+        {paths.slice(0, MAX_ROWS).map((path) => (
           <li key={path}>
-            <a href={link("secrets", mount + path)}>{path}</a>
+            <a href={routeHref("secrets", mount + path)}>{path}</a>
           </li>
         ))}
       </ul>

@@ -1,130 +1,158 @@
-// Tables from password managers, browsers and spreadsheets.
+// Detects the dialect, header and columns of CSV files from password managers, browsers and spreadsheets.
 
-import { type Form, type Row, rows, type Separator, SEPARATORS } from "./csv";
-import { FOLDER, isHeading, isNamed, kindsOf, NAME, NOTHING, PAIR } from "./headings";
-import { ADDRESS, NOTES, PASSWORD, Unreadable, USER } from "./item";
+import { type CsvDialect, type CsvRow, parseCsvRows, type Separator, SEPARATORS } from "./csv";
+import {
+  columnKindsFromHeaders,
+  FIELD_NAME_COLUMN,
+  FOLDER_COLUMN,
+  headerMatches,
+  IGNORED_COLUMN,
+  isHeaderRow,
+  NAME_COLUMN,
+} from "./headers";
+import { ImportError, NOTES_FIELD, PASSWORD_FIELD, URL_FIELD, USERNAME_FIELD } from "./item";
 
-export interface Table {
-  rows: Row[];
-  /** The place of the row that names the columns, or -1. Only titles are above it. */
-  heading: number;
-  /** Whether characters such as & are written as in HTML, which some exports of LastPass do. */
+export interface CsvTable {
+  rows: CsvRow[];
+  /** The index of the header row, or -1. Any rows above it are titles. */
+  headerIndex: number;
+  /** Whether cells contain HTML entities such as &amp;, as in some LastPass exports. */
   escaped: boolean;
-  /** Whether the encoding is not certain. */
-  guessed?: boolean;
+  /** Whether the file was not Unicode and was decoded as Windows-1252. */
+  encodingGuessed?: boolean;
 }
 
-/** Excel writes this line before the heading. */
-const SEPARATOR = /^sep=(.)(?=[\r\n])/i;
+/** Excel's optional first line, which declares the separator. */
+const SEPARATOR_DIRECTIVE = /^sep=(.)(?=[\r\n])/i;
 
-/** How many rows are looked at to find the separator and the heading. */
-const SAMPLE = 20;
+/** The number of rows inspected to detect the separator and the header. */
+const SAMPLE_ROWS = 20;
 
-/** The names of the columns, as long as the longest row. Without a heading, they are empty. */
-export function head({ rows, heading }: Table): string[] {
-  const named = rows[heading]?.cells.map((each) => each.trim());
-  const width = rows.reduce((most, { cells }) => Math.max(most, cells.length), 0);
-  return named ?? Array.from({ length: width }, () => "");
+/** Return the header cells or, without a header, an empty string for each column of the widest row. */
+export function columnHeaders({ rows, headerIndex }: CsvTable): string[] {
+  const headers = rows[headerIndex]?.cells.map((cell) => cell.trim());
+  const width = rows.reduce((widest, { cells }) => Math.max(widest, cells.length), 0);
+  return headers ?? Array.from({ length: width }, () => "");
 }
 
-/** A row with one cell is a title. What is below an entry is no heading. */
-function findHeading(rows: Row[]): number {
-  const first = rows.findIndex(({ cells }) => cells.filter((each) => each.trim()).length > 1);
-  return isHeading(rows[first]?.cells ?? []) ? first : -1;
+/** Return the index of the first row with several filled cells if it is a header, else -1. Rows above it are titles. */
+function findHeaderIndex(rows: CsvRow[]): number {
+  const first = rows.findIndex(({ cells }) => cells.filter((cell) => cell.trim()).length > 1);
+  return isHeaderRow(rows[first]?.cells ?? []) ? first : -1;
 }
 
-function sample(text: string, separator: Separator): Row[] {
-  const found: Row[] = [];
+/** Parse up to SAMPLE_ROWS rows with a separator, stopping silently at the first error. */
+function sampleRows(text: string, separator: Separator): CsvRow[] {
+  const rows: CsvRow[] = [];
   try {
-    for (const row of rows(text, { separator })) if (found.push(row) === SAMPLE) break;
+    for (const row of parseCsvRows(text, { separator })) if (rows.push(row) === SAMPLE_ROWS) break;
   } catch {
-    // Another separator may fit. If none does, reading the whole table says what is wrong.
+    // Another separator may fit. If none does, parsing the whole file reports the error.
   }
-  return found;
+  return rows;
 }
 
-/** The separator with which there is a heading, or else most rows have the same number of columns. */
+/** Choose the separator that yields a header or, failing that, the most rows of equal width. */
 function findSeparator(text: string): Separator {
-  const fit = (separator: Separator): number => {
-    const found = sample(text, separator);
-    const widths = found.map(({ cells }) => cells.length).filter((width) => width > 1);
-    const same = Math.max(0, ...widths.map((width) => widths.filter((each) => each === width).length));
-    return (findHeading(found) >= 0 ? SAMPLE : 0) + same;
+  const score = (separator: Separator): number => {
+    const rows = sampleRows(text, separator);
+    const widths = rows.map(({ cells }) => cells.length).filter((width) => width > 1);
+    const consistentRows = Math.max(
+      0,
+      ...widths.map((width) => widths.filter((candidate) => candidate === width).length),
+    );
+    return (findHeaderIndex(rows) >= 0 ? SAMPLE_ROWS : 0) + consistentRows;
   };
-  return SEPARATORS.reduce((best, each) => (fit(each) > fit(best) ? each : best));
+  return SEPARATORS.reduce((best, candidate) => (score(candidate) > score(best) ? candidate : best));
 }
 
-/** Whether a space follows each separator in this line. */
+/** Check whether a space follows every separator on a line (1-based). */
 function isSpaced(text: string, separator: Separator, line: number): boolean {
   const [, ...cells] = text.split(/\r\n|\r|\n/, line)[line - 1]?.split(separator) ?? [];
-  return cells.some((each) => each.trim()) && cells.every((each) => !each || each.startsWith(" "));
+  return cells.some((cell) => cell.trim()) && cells.every((cell) => !cell || cell.startsWith(" "));
 }
 
-/** KeePass's "CSV (1.x)" has all cells in quotation marks, and a backslash before each quotation mark and backslash. */
-function keepass(text: string, form: Form): Row[] {
-  const escapes = /\\[\\"]/.test(text);
-  if (escapes && /"Account"/i.test(text)) {
+/**
+ * Parse KeePass's "CSV (1.x)" format, which quotes all cells and escapes quotes and backslashes with a backslash.
+ * Throws ImportError if another application re-saved the file, so that its backslashes are ambiguous.
+ */
+function parseKeePassCsv(text: string, dialect: CsvDialect): CsvRow[] {
+  const hasEscapes = /\\[\\"]/.test(text);
+  if (hasEscapes && /"Account"/i.test(text)) {
     try {
-      return [...rows(text, { ...form, quoting: "backslash" })];
+      return [...parseCsvRows(text, { ...dialect, quoting: "backslash" })];
     } catch {
-      // KeePass's manual also tells people to make such tables in LibreOffice, which doubles quotation marks. There, a
-      // backslash is before a mark only at the end of a cell.
-      if (!/\\"(?!\s*([,;\t|\r\n]|$))/.test(text)) return [...rows(text, form)];
+      // KeePass's documentation also suggests creating such files in LibreOffice, which doubles quotes. In those, a
+      // backslash precedes a quote only at the end of a cell.
+      if (!/\\"(?!\s*([,;\t|\r\n]|$))/.test(text)) return [...parseCsvRows(text, dialect)];
     }
-  } else if (!escapes) {
-    return [...rows(text, form)];
+  } else if (!hasEscapes) {
+    return [...parseCsvRows(text, dialect)];
   }
-  throw new Unreadable(
+  throw new ImportError(
     "Another program has saved this export of KeePass again, which has changed the passwords that contain a backslash " +
       "or a quotation mark. Export it again, and import that file.",
   );
 }
 
-/** Read a table with any common separator. Raises Unreadable. */
-export function table(text: string): Table {
-  const given = SEPARATOR.exec(text)?.[1];
-  const body = text.replace(SEPARATOR, "");
-  const separator = SEPARATORS.find((each) => each === given) ?? findSeparator(body);
-  const first = sample(body, separator);
-  const top = first[Math.max(0, findHeading(first))];
-  const form = { separator, spaced: isSpaced(body, separator, top?.line ?? 1) };
-  const ofKeepass = ["Account", "Login Name"].every((name) => top?.cells.some((each) => isNamed(each, name)));
-  const found = ofKeepass ? keepass(body, form) : [...rows(body, form)];
-  const heading = isEnpass(found) ? -1 : findHeading(found);
-  if (found.length < heading + 2 || !found.some(({ cells }) => cells.length > 1)) {
-    throw new Unreadable(
+/**
+ * Parse CSV text, detecting its separator, quoting and header. Throws ImportError if it is malformed or has no entries.
+ */
+export function parseTable(text: string): CsvTable {
+  const declared = SEPARATOR_DIRECTIVE.exec(text)?.[1];
+  const body = text.replace(SEPARATOR_DIRECTIVE, "");
+  const separator = SEPARATORS.find((cell) => cell === declared) ?? findSeparator(body);
+  const sample = sampleRows(body, separator);
+  const topRow = sample[Math.max(0, findHeaderIndex(sample))];
+  const dialect = { separator, spaced: isSpaced(body, separator, topRow?.line ?? 1) };
+  const isKeePass = ["Account", "Login Name"].every((name) => topRow?.cells.some((cell) => headerMatches(cell, name)));
+  const rows = isKeePass ? parseKeePassCsv(body, dialect) : [...parseCsvRows(body, dialect)];
+  const headerIndex = isEnpass(rows) ? -1 : findHeaderIndex(rows);
+  if (rows.length < headerIndex + 2 || !rows.some(({ cells }) => cells.length > 1)) {
+    throw new ImportError(
       "This file has no table with entries. It needs a line for each, with commas between the cells.",
     );
   }
-  const ofLastPass = found[heading]?.cells.some((each) => isNamed(each, "grouping"));
-  return { rows: found, heading, escaped: Boolean(ofLastPass) && /&(amp|lt|gt|quot|#39);/.test(text) };
+  const isLastPass = rows[headerIndex]?.cells.some((cell) => headerMatches(cell, "grouping"));
+  return { rows, headerIndex, escaped: Boolean(isLastPass) && /&(amp|lt|gt|quot|#39);/.test(text) };
 }
 
-/** Enpass writes a name, and pairs of labels and values. What has no value at the end is a note. */
-function isEnpass(rows: Row[]): boolean {
+/** Detect Enpass's headerless CSV, in which each row is a name followed by pairs of label and value. */
+function isEnpass(rows: CsvRow[]): boolean {
   const labelled = rows.filter(({ cells }) =>
-    cells.some((each, place) => place % 2 && /^(\*?Password|Username|E-mail|Website)$/.test(each)),
+    cells.some((cell, index) => index % 2 && /^(\*?Password|Username|E-mail|Website)$/.test(cell)),
   );
-  return 2 * labelled.length > rows.length && !rows.every(({ cells }) => isHeading(cells));
+  return 2 * labelled.length > rows.length && !rows.every(({ cells }) => isHeaderRow(cells));
 }
 
-/** Keeper's tables have no heading, but always this order: then a shared folder, and pairs of names and values. */
-const KEEPER = [FOLDER, NAME, USER, PASSWORD, ADDRESS, NOTES, NOTHING];
+/** The fixed columns of Keeper's headerless CSV. The last is a shared folder; pairs of name and value follow. */
+const KEEPER_COLUMNS = [
+  FOLDER_COLUMN,
+  NAME_COLUMN,
+  USERNAME_FIELD,
+  PASSWORD_FIELD,
+  URL_FIELD,
+  NOTES_FIELD,
+  IGNORED_COLUMN,
+];
 
-function isKeeper(rows: Row[]): boolean {
-  const addresses = rows.map(({ cells }) => cells[KEEPER.indexOf(ADDRESS)] ?? "");
+/** Detect Keeper's headerless CSV by its width, its names and the URLs in its fifth column. */
+function isKeeper(rows: CsvRow[]): boolean {
+  const urls = rows.map(({ cells }) => cells[KEEPER_COLUMNS.indexOf(URL_FIELD)] ?? "");
   return (
-    rows.some(({ cells }) => cells.length >= KEEPER.length) &&
-    rows.every(({ cells }) => cells[KEEPER.indexOf(NAME)]) &&
-    addresses.some(Boolean) &&
-    addresses.every((each) => !each || /^\S+[.:]\S+$/.test(each))
+    rows.some(({ cells }) => cells.length >= KEEPER_COLUMNS.length) &&
+    rows.every(({ cells }) => cells[KEEPER_COLUMNS.indexOf(NAME_COLUMN)]) &&
+    urls.some(Boolean) &&
+    urls.every((url) => !url || /^\S+[.:]\S+$/.test(url))
   );
 }
 
-/** What each column seems to contain. Without a heading, only tables of Enpass and Keeper are recognized. */
-export function columns(table: Table): string[] {
-  const names = head(table);
-  if (table.heading >= 0) return kindsOf(names);
-  const first = isEnpass(table.rows) ? [NAME] : isKeeper(table.rows) ? KEEPER : null;
-  return names.map((_, place) => (first ? (first[place] ?? (place % 2 ? PAIR : NOTHING)) : NOTHING));
+/** Guess each column's kind. Without a header, only Enpass and Keeper are recognized; otherwise all are ignored. */
+export function guessColumnKinds(table: CsvTable): string[] {
+  const headers = columnHeaders(table);
+  if (table.headerIndex >= 0) return columnKindsFromHeaders(headers);
+  const leadingKinds = isEnpass(table.rows) ? [NAME_COLUMN] : isKeeper(table.rows) ? KEEPER_COLUMNS : null;
+  return headers.map((_, index) =>
+    leadingKinds ? (leadingKinds[index] ?? (index % 2 ? FIELD_NAME_COLUMN : IGNORED_COLUMN)) : IGNORED_COLUMN,
+  );
 }

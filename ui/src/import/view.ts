@@ -1,13 +1,13 @@
 import { FileInput } from "lucide-preact";
-import { lazy } from "../parts/lazy";
+import { lazy } from "../components/lazy";
 import type { View } from "../view";
 
-/** It is needed once, so other pages lead to it, and not the menu. */
-export const importing: View = {
+/** Rarely needed, so it is linked from other pages instead of the menu. */
+export const importView: View = {
   name: "import",
   title: "Import",
   icon: FileInput,
   group: "",
-  page: lazy(async () => (await import("./import")).Import),
-  shown: () => false,
+  page: lazy(async () => (await import("./import")).ImportPage),
+  isVisible: () => false,
 };

@@ -1,60 +1,64 @@
-// Writes imported secrets. It never changes what is there.
+// Writes imported secrets without overwriting existing ones.
 
-import { ApiError, get, isStatus, post } from "../api";
-import type { Kv } from "../secrets/kv";
-import type { Planned } from "./places";
+import { ApiError, get, hasStatus, post } from "../api";
+import type { KvMount } from "../secrets/kv";
+import type { PlannedSecret } from "./plan";
 
-const AT_ONCE = 4;
+const MAX_CONCURRENT_WRITES = 4;
 
-export interface Outcome {
+export interface ImportOutcome {
   written: string[];
-  /** The paths that had a secret already. */
-  kept: string[];
+
+  alreadyExisted: string[];
   failed: [string, Error][];
 }
 
-/** Whether there is a secret, or one whose newest version was deleted. */
-async function exists(kv: Kv, path: string): Promise<boolean> {
+/** Check whether a secret exists, even if its latest version is deleted. */
+async function secretExists(kv: KvMount, path: string): Promise<boolean> {
   try {
-    await get(kv.at("data", path));
+    await get(kv.encodedApiPath("data", path));
     return true;
   } catch (error) {
-    if (error instanceof ApiError && isStatus(error, 404)) return "metadata" in error.data;
+    if (error instanceof ApiError && hasStatus(error, 404)) return "metadata" in error.data;
     throw error;
   }
 }
 
-/** Write a secret, unless there is one. Returns whether it was written. */
-async function create(kv: Kv, { path, values }: Planned): Promise<boolean> {
+/** Write a secret unless it exists. Returns whether it was written. */
+async function createIfAbsent(kv: KvMount, { path, values }: PlannedSecret): Promise<boolean> {
   if (!kv.versioned) {
-    if (await exists(kv, path)) return false;
-    await post(kv.at("data", path), values);
+    if (await secretExists(kv, path)) return false;
+    await post(kv.encodedApiPath("data", path), values);
     return true;
   }
   try {
-    await post(kv.at("data", path), { data: values, options: { cas: 0 } });
+    await post(kv.encodedApiPath("data", path), { data: values, options: { cas: 0 } });
     return true;
   } catch (error) {
-    if (isStatus(error, 400) && (await exists(kv, path).catch(() => false))) return false;
+    if (hasStatus(error, 400) && (await secretExists(kv, path).catch(() => false))) return false;
     throw error;
   }
 }
 
-/** ``progress`` is called with the number of secrets that are done. */
-export async function write(kv: Kv, secrets: Planned[], progress: (done: number) => void): Promise<Outcome> {
-  const outcome: Outcome = { written: [], kept: [], failed: [] };
-  const waiting = [...secrets];
-  let done = 0;
-  const work = async (): Promise<void> => {
-    for (let next = waiting.shift(); next; next = waiting.shift()) {
+/** Write secrets concurrently, collecting failures instead of throwing. `onProgress` gets the number processed. */
+export async function importSecrets(
+  kv: KvMount,
+  secrets: PlannedSecret[],
+  onProgress: (doneCount: number) => void,
+): Promise<ImportOutcome> {
+  const outcome: ImportOutcome = { written: [], alreadyExisted: [], failed: [] };
+  const queue = [...secrets];
+  let doneCount = 0;
+  const worker = async (): Promise<void> => {
+    for (let secret = queue.shift(); secret; secret = queue.shift()) {
       try {
-        ((await create(kv, next)) ? outcome.written : outcome.kept).push(next.path);
+        ((await createIfAbsent(kv, secret)) ? outcome.written : outcome.alreadyExisted).push(secret.path);
       } catch (error) {
-        outcome.failed.push([next.path, error as Error]);
+        outcome.failed.push([secret.path, error as Error]);
       }
-      progress(++done);
+      onProgress(++doneCount);
     }
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, work));
+  await Promise.all(Array.from({ length: MAX_CONCURRENT_WRITES }, worker));
   return outcome;
 }

@@ -1,35 +1,37 @@
-// Invitations, with which a user chooses a password. A link has only a token: the server says whose account it is.
+// Invitations let a user choose their password. The link has only a token; the server resolves it to an account.
 
-import { ask, isStatus } from "../api";
+import { apiRequest, hasStatus } from "../api";
 
-/** The address of an invitation is ``#/invitation/TOKEN/NAMESPACE``. */
-export const INVITATION = "invitation";
+/** An invitation link is `#/invitation/TOKEN/NAMESPACE`. */
+export const INVITATION_ROUTE = "invitation";
 
 export interface Invitation {
   token: string;
   namespace: string;
 }
 
-export interface Account {
+export interface InvitedAccount {
   username: string;
   mount: string;
   namespace: string;
 }
 
+/** Split a route path of the form `TOKEN/NAMESPACE`. */
 export function parseInvitation(path: string): Invitation {
   const [token = "", ...namespace] = path.split("/");
   return { token, namespace: namespace.join("/") };
 }
 
-/** The account of an invitation, or null if it is not valid. This does not use the invitation. */
-export async function lookUp({ token, namespace }: Invitation): Promise<Account | null> {
+/** Return an invitation's account without consuming the invitation, or null if it is invalid. */
+export async function lookUpInvitation({ token, namespace }: Invitation): Promise<InvitedAccount | null> {
   try {
-    return (await ask<Account>("POST", "identity/invitation/lookup", { token }, { token: "", namespace })).data;
+    return (await apiRequest<InvitedAccount>("POST", "identity/invitation/lookup", { token }, { token: "", namespace }))
+      .data;
   } catch (error) {
-    if (isStatus(error, 400, 404)) return null;
+    if (hasStatus(error, 400, 404)) return null;
     throw error;
   }
 }
 
-export const accept = ({ token, namespace }: Invitation, password: string): Promise<unknown> =>
-  ask("POST", "identity/invitation/accept", { token, password }, { token: "", namespace });
+export const acceptInvitation = ({ token, namespace }: Invitation, password: string): Promise<unknown> =>
+  apiRequest("POST", "identity/invitation/accept", { token, password }, { token: "", namespace });

@@ -1,63 +1,65 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { Brand } from "../mark";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Title } from "../parts/title";
+import { Brand } from "../components/brand";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
 import { session } from "../session";
-import type { Wish } from "./application";
-import { Credentials } from "./credentials";
-import { LoginElsewhere } from "./elsewhere";
-import { methods } from "./methods";
-import type { Elsewhere } from "./oidc";
-import { SecondFactor } from "./second-factor";
-import type { Waiting } from "./waiting";
+import { CredentialsForm } from "./credentials";
+import { ExternalLoginPrompt } from "./external-login";
+import type { PendingMfaLogin } from "./login-response";
+import { listAuthMethods } from "./methods";
+import { MfaForm } from "./mfa-form";
+import type { ExternalLogin } from "./oidc";
+import type { AuthorizationRequest } from "./oidc-provider";
 
 interface Props {
   /** Why the user has to log in. */
   reason: string;
-  /** A login that was begun before this page was loaded. */
-  waiting: Waiting | null;
-  /** The application to which the user wants to go. */
-  application: Wish | null;
+  /** A login that returned from an OIDC redirect and still needs MFA. */
+  pendingMfa: PendingMfaLogin | null;
+  /** Set if the user is logging in to another application. */
+  application: AuthorizationRequest | null;
 }
 
-/** The namespace in the address, as Vault writes it too, or else that of the last login. */
-const wanted = (): string => new URLSearchParams(location.search).get("namespace") ?? session.namespace;
+/** Return the `namespace` query parameter, as in Vault's UI, or else the namespace of the last login. */
+const initialNamespace = (): string => new URLSearchParams(location.search).get("namespace") ?? session.namespace;
 
-export function Login({ application, ...props }: Props): JSX.Element {
-  const [namespace, setNamespace] = useState(() => application?.namespace ?? wanted());
-  const known = useLoaded(() => methods(namespace), [namespace]);
-  const [waiting, setWaiting] = useState(props.waiting);
-  const [elsewhere, setElsewhere] = useState<Elsewhere | null>(null);
-  const next = (login: Waiting | null, other: Elsewhere | null = null): void => {
-    setWaiting(login);
-    setElsewhere(other);
+/** Renders the current step of a login: credentials, waiting for an OIDC provider, or MFA. */
+export function LoginPage({ application, ...props }: Props): JSX.Element {
+  const [namespace, setNamespace] = useState(() => application?.namespace ?? initialNamespace());
+  const methodsQuery = useQuery(() => listAuthMethods(namespace), [namespace]);
+  const [pendingMfa, setPendingMfa] = useState(props.pendingMfa);
+  const [externalLogin, setExternalLogin] = useState<ExternalLogin | null>(null);
+  const setStep = (mfa: PendingMfaLogin | null, external: ExternalLogin | null = null): void => {
+    setPendingMfa(mfa);
+    setExternalLogin(external);
   };
   return (
     <main class="narrow" tabIndex={-1}>
       <Brand />
-      <Title text={application?.application ? `Log in to ${application.application}` : "Log in"} />
+      <PageTitle text={application?.application ? `Log in to ${application.application}` : "Log in"} />
       {props.reason ? (
         <p class="problem" role="alert">
           {props.reason}
         </p>
       ) : null}
-      {waiting ? (
-        <SecondFactor waiting={waiting} cancel={() => next(null)} />
-      ) : elsewhere ? (
-        <LoginElsewhere login={elsewhere} done={next} cancel={() => next(null)} />
+      {pendingMfa ? (
+        <MfaForm pendingMfa={pendingMfa} onCancel={() => setStep(null)} />
+      ) : externalLogin ? (
+        <ExternalLoginPrompt login={externalLogin} onDone={setStep} onCancel={() => setStep(null)} />
       ) : (
-        <Loaded of={known}>
-          {(all) => (
-            <Credentials
-              methods={all}
-              next={next}
+        <QueryResult query={methodsQuery}>
+          {(methods) => (
+            <CredentialsForm
+              methods={methods}
+              onNextStep={setStep}
               application={application}
               namespace={namespace}
-              enter={setNamespace}
+              onNamespaceChange={setNamespace}
             />
           )}
-        </Loaded>
+        </QueryResult>
       )}
     </main>
   );

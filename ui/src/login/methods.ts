@@ -1,60 +1,65 @@
-// The login methods that people can use on this page.
+// The auth methods that the login page supports.
 
-import { ask, isStatus } from "../api";
+import { apiRequest, hasStatus } from "../api";
 
-export const WITH_PASSWORD = ["userpass", "ldap", "radius", "okta"];
-export const WITH_PROVIDER = ["oidc", "jwt"];
+export const PASSWORD_METHOD_TYPES = ["userpass", "ldap", "radius", "okta"];
+export const OIDC_METHOD_TYPES = ["oidc", "jwt"];
 
-/** A way to log in. ``path``: of its mount; empty if the user has to type it. */
-export interface Method {
+/** An option on the login page. `path` is the mount path, or empty if the user has to enter it. */
+export interface AuthMethod {
   type: string;
   path: string;
   title: string;
 }
 
-const OTHERS: Method[] = [
+const FALLBACK_METHODS: AuthMethod[] = [
   { type: "token", path: "token", title: "Token" },
   ...["userpass", "ldap", "oidc", "radius", "okta"].map((type) => ({ type, path: "", title: `Other ${type} method` })),
 ];
 
-const LAST = "caveau-method";
+const LAST_METHOD_KEY = "caveau-method";
 
-/** The method that was used last in this browser. ``named``: the server has to know who the user is. */
-export function lastUsed(all: Method[], named: boolean): Method {
-  const fitting = all.filter(({ type }) => !named || type !== "token");
-  return fitting.find((each) => key(each) === localStorage.getItem(LAST)) ?? (fitting[0] as Method);
+/** Return the method last used in this browser, or else the first. `requiresEntity` excludes the token method. */
+export function defaultMethod(methods: AuthMethod[], requiresEntity: boolean): AuthMethod {
+  const eligible = methods.filter(({ type }) => !requiresEntity || type !== "token");
+  return (
+    eligible.find((method) => methodKey(method) === localStorage.getItem(LAST_METHOD_KEY)) ??
+    (eligible[0] as AuthMethod)
+  );
 }
 
-export const key = ({ type, path }: Pick<Method, "type" | "path">): string => `${type} ${path}`;
+export const methodKey = ({ type, path }: Pick<AuthMethod, "type" | "path">): string => `${type} ${path}`;
 
-export const remember = (method: Pick<Method, "type" | "path">): void => localStorage.setItem(LAST, key(method));
+export const rememberMethod = (method: Pick<AuthMethod, "type" | "path">): void =>
+  localStorage.setItem(LAST_METHOD_KEY, methodKey(method));
 
-type Visible = Record<string, { type: string; description: string }>;
+type AuthMounts = Record<string, { type: string; description: string }>;
 
-async function visible(namespace: string): Promise<Visible> {
+/** Fetch the auth mounts that a namespace lists to unauthenticated clients. */
+async function fetchListedAuthMounts(namespace: string): Promise<AuthMounts> {
   try {
     const options = { token: "", namespace };
-    return (await ask<{ auth: Visible }>("GET", "sys/internal/ui/mounts", undefined, options)).data.auth;
+    return (await apiRequest<{ auth: AuthMounts }>("GET", "sys/internal/ui/mounts", undefined, options)).data.auth;
   } catch (error) {
-    if (isStatus(error, 404)) return {}; // there is no such namespace, which the login will say
+    if (hasStatus(error, 404)) return {}; // unknown namespace; the login itself will report that
     throw error;
   }
 }
 
-/** All methods of a namespace. Those that everybody may see come first. */
-export async function methods(namespace: string): Promise<Method[]> {
-  const auth = await visible(namespace);
-  const shown = Object.entries(auth)
-    .filter(([, each]) => [...WITH_PASSWORD, ...WITH_PROVIDER].includes(each.type))
+/** List the login options of a namespace: mounts visible without a token, the last used mount, then generic options. */
+export async function listAuthMethods(namespace: string): Promise<AuthMethod[]> {
+  const auth = await fetchListedAuthMounts(namespace);
+  const listed = Object.entries(auth)
+    .filter(([, mount]) => [...PASSWORD_METHOD_TYPES, ...OIDC_METHOD_TYPES].includes(mount.type))
     .map(([path, { type, description }]) => ({
       type,
       path: path.slice(0, -1),
       title: description || path.slice(0, -1),
     }));
-  // one that not everybody may see, but that was used here
-  const [type = "", path = ""] = (localStorage.getItem(LAST) ?? "").split(" ", 2);
-  if (path && WITH_PASSWORD.includes(type) && !shown.some((each) => each.path === path)) {
-    shown.push({ type, path, title: path });
+  // Also offer the last used mount, even if it is not listed publicly.
+  const [type = "", path = ""] = (localStorage.getItem(LAST_METHOD_KEY) ?? "").split(" ", 2);
+  if (path && PASSWORD_METHOD_TYPES.includes(type) && !listed.some((mount) => mount.path === path)) {
+    listed.push({ type, path, title: path });
   }
-  return [...shown, ...OTHERS];
+  return [...listed, ...FALLBACK_METHODS];
 }

@@ -1,86 +1,107 @@
-// Logins through an OpenID provider: the browser goes there, and comes back with a code.
+// Login with the OIDC auth method: the browser is redirected to the provider and returns with a code.
 
-import { ask, encoded } from "../api";
-import { begin, type Waiting } from "./waiting";
+import { apiRequest, encodePath } from "../api";
+import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 
-const PENDING = "caveau-oidc";
+const PENDING_LOGIN_KEY = "caveau-oidc";
 
-interface Pending {
+interface PendingOidcLogin {
   mount: string;
   nonce: string;
   namespace: string;
-  /** The address of the page where the user was. */
+  /** The URL to return to after the login. */
   place: string;
 }
 
-/** A login that the user finishes in another window, while this page waits. Without a ``state``, that window is one of
- * this page, and the session then counts here too. */
-export interface Elsewhere extends Pending {
-  address: string;
-  code: string;
+/**
+ * A login that the user completes in another window or on another device. With a `state`, this page polls for the
+ * result. Without one, the other window runs this UI and shares its session through localStorage.
+ */
+export interface ExternalLogin extends PendingOidcLogin {
+  authUrl: string;
+  userCode: string;
   state: string;
-  seconds: number;
+  pollIntervalSeconds: number;
 }
 
-interface Begun {
+interface AuthUrlResponse {
   auth_url: string;
   state?: string;
   user_code?: string;
   poll_interval?: string;
 }
 
-// Not crypto.randomUUID, which browsers only have on pages with TLS.
-const random = (): string =>
+// Generate a random hex string. `crypto.randomUUID` is only available in secure contexts.
+const randomNonce = (): string =>
   Array.from(crypto.getRandomValues(new Uint8Array(24)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 
-const isWeb = (address: string): boolean => /^https?:\/\//i.test(address);
+const isHttpUrl = (url: string): boolean => /^https?:\/\//i.test(url);
 
-/** Send the browser to the provider. It comes back to ``finishOidc``, unless the role has users log in elsewhere. */
-export async function startOidc(mount: string, role: string, namespace: string): Promise<Elsewhere | null> {
-  const place = location.pathname + location.search + location.hash;
-  const pending: Pending = { mount, nonce: random(), namespace, place };
-  const back = `${location.origin}/ui/vault/auth/${encoded(mount)}/oidc/callback`;
-  const body = { role, redirect_uri: back, client_nonce: pending.nonce };
-  const { data } = await ask<Begun>("POST", `auth/${encoded(mount)}/oidc/auth_url`, body, { namespace, token: "" });
-  if (!isWeb(data.auth_url)) throw new Error(`The role must have ${back} among its allowed_redirect_uris.`);
+/**
+ * Start an OIDC login. Normally this redirects to the provider and returns null. It returns an ExternalLogin instead if
+ * the role uses polling, or if redirecting would discard unsaved input.
+ */
+export async function startOidcLogin(mount: string, role: string, namespace: string): Promise<ExternalLogin | null> {
+  const returnUrl = location.pathname + location.search + location.hash;
+  const pending: PendingOidcLogin = { mount, nonce: randomNonce(), namespace, place: returnUrl };
+  const callbackUrl = `${location.origin}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
+  const body = { role, redirect_uri: callbackUrl, client_nonce: pending.nonce };
+  const { data } = await apiRequest<AuthUrlResponse>("POST", `auth/${encodePath(mount)}/oidc/auth_url`, body, {
+    namespace,
+    token: "",
+  });
+  if (!isHttpUrl(data.auth_url)) throw new Error(`The role must have ${callbackUrl} among its allowed_redirect_uris.`);
   if (data.state) {
     return {
       ...pending,
-      address: data.auth_url,
-      code: data.user_code ?? "",
+      authUrl: data.auth_url,
+      userCode: data.user_code ?? "",
       state: data.state,
-      seconds: Number(data.poll_interval) || 5,
+      pollIntervalSeconds: Number(data.poll_interval) || 5,
     };
   }
-  localStorage.setItem(PENDING, JSON.stringify(pending));
-  // what somebody has typed before the last login ended would be lost
-  if (document.querySelector(".app")) return { ...pending, address: data.auth_url, code: "", state: "", seconds: 0 };
+  localStorage.setItem(PENDING_LOGIN_KEY, JSON.stringify(pending));
+  // The previous session's page is still mounted, and a redirect would discard its unsaved input.
+  if (document.querySelector(".app"))
+    return { ...pending, authUrl: data.auth_url, userCode: "", state: "", pollIntervalSeconds: 0 };
   location.assign(data.auth_url);
   return null;
 }
 
-/** Whether the provider has just sent the browser back. */
-export const isCallback = (): boolean => /\/oidc\/callback$/.test(location.pathname);
+/** Check whether the page was loaded as the provider's redirect target. */
+export const isOidcCallback = (): boolean => /\/oidc\/callback$/.test(location.pathname);
 
-export async function finishOidc(): Promise<Waiting | null> {
-  const sent = new URLSearchParams(location.search);
-  const pending = JSON.parse(localStorage.getItem(PENDING) ?? "null") as Pending | null;
-  localStorage.removeItem(PENDING);
+/** Exchange the callback's code for a token and restore the URL. Returns the pending login if MFA is required. */
+export async function finishOidcLogin(): Promise<PendingMfaLogin | null> {
+  const params = new URLSearchParams(location.search);
+  const pending = JSON.parse(localStorage.getItem(PENDING_LOGIN_KEY) ?? "null") as PendingOidcLogin | null;
+  localStorage.removeItem(PENDING_LOGIN_KEY);
   history.replaceState(null, "", pending?.place ?? "/ui/");
   if (!pending) throw new Error("This login was begun in another browser, or is over. Begin again here.");
-  const problem = sent.get("error_description") ?? sent.get("error");
-  if (problem) throw new Error(`The provider refused the login: ${problem}`);
+  const providerError = params.get("error_description") ?? params.get("error");
+  if (providerError) throw new Error(`The provider refused the login: ${providerError}`);
   const query = new URLSearchParams({
-    state: sent.get("state") ?? "",
-    code: sent.get("code") ?? "",
+    state: params.get("state") ?? "",
+    code: params.get("code") ?? "",
     client_nonce: pending.nonce,
   });
-  const path = `auth/${encoded(pending.mount)}/oidc/callback?${query}`;
-  return begin(await ask("GET", path, undefined, { namespace: pending.namespace, token: "" }), pending.namespace);
+  const path = `auth/${encodePath(pending.mount)}/oidc/callback?${query}`;
+  return handleLoginResponse(
+    await apiRequest("GET", path, undefined, { namespace: pending.namespace, token: "" }),
+    pending.namespace,
+  );
 }
 
-/** Ask whether the user has logged in. Fails with "authorization_pending" until then. */
-export async function poll({ mount, nonce, namespace, state }: Elsewhere): Promise<Waiting | null> {
+/** Poll once for an external login, and start the session. Rejects with "authorization_pending" until it completes. */
+export async function pollOidcLogin({
+  mount,
+  nonce,
+  namespace,
+  state,
+}: ExternalLogin): Promise<PendingMfaLogin | null> {
   const body = { state, client_nonce: nonce };
-  return begin(await ask("POST", `auth/${encoded(mount)}/oidc/poll`, body, { namespace, token: "" }), namespace);
+  return handleLoginResponse(
+    await apiRequest("POST", `auth/${encodePath(mount)}/oidc/poll`, body, { namespace, token: "" }),
+    namespace,
+  );
 }

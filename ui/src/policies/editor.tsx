@@ -1,23 +1,23 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Data, encoded, get, orNothing, post, remove } from "../api";
-import { Ends } from "../parts/ends";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { Opener } from "../parts/opener";
-import { Risky } from "../parts/risky";
-import { go, useUnsaved } from "../place";
-import type { Kv } from "../secrets/kv";
-import { Holders } from "./holders";
-import { Meaning } from "./meaning";
-import { NewRule } from "./new-rule";
-import { findWantedRule } from "./wanted-rule";
+import { type Data, encodePath, get, nullOnClientError, post, remove } from "../api";
+import { ConfirmButton } from "../components/confirm-button";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { RelativeTime } from "../components/relative-time";
+import { navigate, useUnsavedChangesWarning } from "../router";
+import type { KvMount } from "../secrets/kv";
+import { PolicyHolders } from "./holders";
+import { NewRuleForm } from "./new-rule";
+import { PolicySummary } from "./policy-summary";
+import { takeRuleHighlight } from "./rule-highlight";
 
-const EXAMPLE = 'path "secret/data/my-app/*" {\n  capabilities = ["read"]\n}\n';
+const EXAMPLE_POLICY = 'path "secret/data/my-app/*" {\n  capabilities = ["read"]\n}\n';
 
-/** A policy, with its settings. ``version`` counts the writes. */
-export interface Stored extends Data {
+/** A policy as the API returns it. `version` is used for check-and-set. */
+export interface StoredPolicy extends Data {
   policy: string;
   version: number;
   expiration?: string;
@@ -26,63 +26,68 @@ export interface Stored extends Data {
 interface Props {
   name: string;
   /** Null for a new policy. */
-  stored: Stored | null;
+  stored: StoredPolicy | null;
   mayDelete: boolean;
-  kvs: Kv[];
+  kvs: KvMount[];
 }
 
-export function Editor({ name, stored, mayDelete, kvs }: Props): JSX.Element {
-  const path = encoded(`sys/policies/acl/${name}`);
+/** Edits a policy's text and explains its rules. Saving fails if someone else changed the policy in the meantime. */
+export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Element {
+  const path = encodePath(`sys/policies/acl/${name}`);
   const text = stored?.policy ?? "";
-  const [version, setVersion] = useState(stored?.version ?? -1); // -1: it must not exist yet
-  const [changed, setChanged] = useState(text || EXAMPLE);
-  const [saved, setSaved] = useState(text);
-  const [selected] = useState(() => findWantedRule(text));
-  useUnsaved(changed !== (saved || EXAMPLE));
+  const [version, setVersion] = useState(stored?.version ?? -1); // -1 requires that the policy does not exist
+  const [draft, setDraft] = useState(text || EXAMPLE_POLICY);
+  const [savedText, setSavedText] = useState(text);
+  const [selection] = useState(() => takeRuleHighlight(text));
+  useUnsavedChangesWarning(draft !== (savedText || EXAMPLE_POLICY));
   const save = async (): Promise<void> => {
     try {
-      await post(path, { ...stored, policy: changed, cas: version }); // the server resets settings that are missing
+      await post(path, { ...stored, policy: draft, cas: version }); // the server resets omitted settings
     } catch (error) {
-      const now = await orNothing(get<Stored>(path));
-      if (!now || now.version === version) throw error;
+      const current = await nullOnClientError(get<StoredPolicy>(path));
+      if (!current || current.version === version) throw error;
       throw new Error("Somebody else has changed this policy meanwhile. Copy your rules, and load the page again.");
     }
     setVersion(Math.max(version, 0) + 1);
-    setSaved(changed);
+    setSavedText(draft);
   };
-  const deleteIt = async (): Promise<void> => {
+  const handleDelete = async (): Promise<void> => {
     await remove(path);
-    setSaved(changed);
-    go("policies");
+    setSavedText(draft);
+    navigate("policies");
   };
-  const add = (rule: string): void => {
-    const before = changed === EXAMPLE && !saved ? "" : changed.trimEnd();
-    setChanged(before ? `${before}\n\n${rule}` : rule);
+  const appendRule = (rule: string): void => {
+    const existing = draft === EXAMPLE_POLICY && !savedText ? "" : draft.trimEnd();
+    setDraft(existing ? `${existing}\n\n${rule}` : rule);
   };
-  const isJson = changed.trimStart().startsWith("{");
+  const isJson = draft.trimStart().startsWith("{");
   return (
     <>
-      <Form action={save} submit="Save">
-        <Field label="Rules" multiline size={16} selected={selected} value={changed} onText={setChanged} />
+      <Form action={save} submitLabel="Save">
+        <Field label="Rules" multiline size={16} initialSelection={selection} value={draft} onValueChange={setDraft} />
         {stored?.expiration ? (
           <p>
-            This policy ends <Ends at={stored.expiration} />.
+            This policy ends <RelativeTime time={stored.expiration} />.
           </p>
         ) : null}
         <p class="quiet" role="status">
-          {changed === saved ? "Everything is saved." : "Not saved yet."}
+          {draft === savedText ? "Everything is saved." : "Not saved yet."}
         </p>
       </Form>
-      <Meaning text={changed} kvs={kvs}>
+      <PolicySummary text={draft} kvs={kvs}>
         {isJson ? null : (
-          <Opener label="Add a rule" icon={Plus}>
-            {(close) => <NewRule kvs={kvs} add={add} close={close} />}
-          </Opener>
+          <DialogButton label="Add a rule" icon={Plus}>
+            {(close) => <NewRuleForm kvs={kvs} onAdd={appendRule} onClose={close} />}
+          </DialogButton>
         )}
-      </Meaning>
-      {saved ? <Holders policy={name} /> : null}
-      {saved && mayDelete ? (
-        <Risky label="Delete" question="Delete this policy? Its tokens lose these rights at once." action={deleteIt} />
+      </PolicySummary>
+      {savedText ? <PolicyHolders policy={name} /> : null}
+      {savedText && mayDelete ? (
+        <ConfirmButton
+          label="Delete"
+          question="Delete this policy? Its tokens lose these rights at once."
+          action={handleDelete}
+        />
       ) : null}
     </>
   );

@@ -1,33 +1,36 @@
 import type { ComponentChildren, JSX } from "preact";
-import { ask } from "../api";
-import { permissions } from "../may";
-import { useLoaded } from "../parts/loaded";
-import { OnDemand } from "../parts/on-demand";
+import { apiRequest } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { OnDemandTable } from "../components/on-demand-table";
+import { useQuery } from "../components/use-query";
 
-const WHO_CAN = "sys/internal/acl/who-can";
+const WHO_CAN_PATH = "sys/internal/acl/who-can";
 
 interface Holder {
   kind: string;
   name: string;
 }
 
-/** Who has a policy, and so is affected by a change. */
-export function Holders({ policy }: { policy: string }): JSX.Element | null {
-  const may = useLoaded(() => permissions(WHO_CAN), []).value;
-  if (!may?.(WHO_CAN, "read", "sudo")) return null;
+/** Lists on demand who has a policy and would be affected by a change. Renders nothing without the capability. */
+export function PolicyHolders({ policy }: { policy: string }): JSX.Element | null {
+  const may = useQuery(() => fetchCapabilities(WHO_CAN_PATH), []).value;
+  if (!may?.(WHO_CAN_PATH, "read", "sudo")) return null;
   const load = async (): Promise<ComponentChildren[][]> => {
-    const found = await ask<{ holders: Holder[] }>("GET", `${WHO_CAN}?${new URLSearchParams({ policy })}`);
+    const response = await apiRequest<{ holders: Holder[] }>(
+      "GET",
+      `${WHO_CAN_PATH}?${new URLSearchParams({ policy })}`,
+    );
     return [
-      ...found.data.holders.map(({ kind, name }) => [kind === "token" ? <code>{name}</code> : name, kind]),
-      ...found.warnings.map((each) => [each, ""]), // about those whom the user may not see
+      ...response.data.holders.map(({ kind, name }) => [kind === "token" ? <code>{name}</code> : name, kind]),
+      ...response.warnings.map((warning) => [warning, ""]), // about holders that the user may not see
     ];
   };
   return (
-    <OnDemand
+    <OnDemandTable
       title="Who has this policy?"
-      submit="Look at everybody"
-      head={["Who", "What"]}
-      empty="Nobody yet."
+      submitLabel="Look at everybody"
+      headers={["Who", "What"]}
+      emptyText="Nobody yet."
       load={load}
     />
   );

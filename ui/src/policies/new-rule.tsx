@@ -1,68 +1,72 @@
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
-import { orNothing } from "../api";
-import { Check } from "../parts/check";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { useLoaded } from "../parts/loaded";
-import type { Kv } from "../secrets/kv";
-import { mountPaths, pathsIn } from "./known-paths";
-import { CAPABILITIES, sentence } from "./sentences";
+import { nullOnClientError } from "../api";
+import { Checkbox } from "../components/checkbox";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { useQuery } from "../components/use-query";
+import type { KvMount } from "../secrets/kv";
+import { CAPABILITIES, describeRule } from "./describe-rule";
+import { listApiPaths, listMountPaths } from "./path-suggestions";
 
-/** Return a rule as policy text. The form rejects quotation marks and backslashes in ``path``. */
-const rule = (path: string, capabilities: string[]): string =>
-  `path "${path}" {\n  capabilities = [${capabilities.map((each) => `"${each}"`).join(", ")}]\n}\n`;
+/** Return a rule as policy text. The form rejects quotation marks and backslashes in `path`. */
+const formatRule = (path: string, capabilities: string[]): string =>
+  `path "${path}" {\n  capabilities = [${capabilities.map((capability) => `"${capability}"`).join(", ")}]\n}\n`;
 
 interface Props {
-  kvs: Kv[];
-  /** Gets the text of the rule. */
-  add: (text: string) => void;
-  close: () => void;
+  kvs: KvMount[];
+  /** Called with the rule as HCL. */
+  onAdd: (text: string) => void;
+  onClose: () => void;
 }
 
-/** Writes a rule from a path and capabilities that one can choose. */
-export function NewRule({ kvs, add, close }: Props): JSX.Element {
+/** Renders a form that builds a rule from a path and a selection of capabilities. */
+export function NewRuleForm({ kvs, onAdd, onClose }: Props): JSX.Element {
   const [path, setPath] = useState("");
-  const [chosen, setChosen] = useState<string[]>(["read"]);
-  const suggestions = useId();
-  const mounts = useLoaded(mountPaths, []).value ?? [];
-  const mount = mounts.filter((each) => path.startsWith(each)).at(-1) ?? ""; // the longest, because they are sorted
-  const paths = useLoaded(async () => (mount ? await orNothing(pathsIn(mount)) : null), [mount]).value ?? [];
-  const capabilities = CAPABILITIES.map(([name]) => name).filter((name) => chosen.includes(name));
-  const isUnfinished = !paths.includes(path) && [...mounts, ...paths].some((each) => each.startsWith(path));
-  const write = async (): Promise<void> => {
-    add(rule(path, capabilities));
-    close();
+  const [selected, setSelected] = useState<string[]>(["read"]);
+  const datalistId = useId();
+  const mounts = useQuery(listMountPaths, []).value ?? [];
+  // The longest, because they are sorted.
+  const mount = mounts.filter((candidate) => path.startsWith(candidate)).at(-1) ?? "";
+  const paths =
+    useQuery(async () => (mount ? await nullOnClientError(listApiPaths(mount)) : null), [mount]).value ?? [];
+  const capabilities = CAPABILITIES.map(([name]) => name).filter((name) => selected.includes(name));
+  const isUnfinished = !paths.includes(path) && [...mounts, ...paths].some((candidate) => candidate.startsWith(path));
+  const submit = async (): Promise<void> => {
+    onAdd(formatRule(path, capabilities));
+    onClose();
   };
   return (
-    <Form action={write} submit="Add" cancel={close}>
+    <Form action={submit} submitLabel="Add" onCancel={onClose}>
       <Field
         label="Path"
         required
         autofocus
         pattern={'[^"\\\\]+'}
-        list={suggestions}
+        list={datalistId}
         value={path}
-        onText={setPath}
+        onValueChange={setPath}
         hint="A * at the end stands for everything below, and a + between slashes for any one name."
       />
-      <datalist id={suggestions}>
-        {[...mounts, ...paths].map((each) => (
-          <option key={each} value={each} />
+      <datalist id={datalistId}>
+        {[...mounts, ...paths].map((candidate) => (
+          <option key={candidate} value={candidate} />
         ))}
       </datalist>
       <fieldset>
         <legend>Capabilities</legend>
         {CAPABILITIES.map(([name, allows]) => (
-          <Check
+          <Checkbox
             key={name}
             label={name === allows ? name : `${name}: ${allows}`}
-            checked={chosen.includes(name)}
-            onChange={(on) => setChosen(on ? [...chosen, name] : chosen.filter((each) => each !== name))}
+            checked={selected.includes(name)}
+            onChange={(checked) =>
+              setSelected(checked ? [...selected, name] : selected.filter((candidate) => candidate !== name))
+            }
           />
         ))}
       </fieldset>
-      <p role="status">{path && !isUnfinished ? sentence({ path, capabilities, conditions: [] }, kvs) : null}</p>
+      <p role="status">{path && !isUnfinished ? describeRule({ path, capabilities, conditions: [] }, kvs) : null}</p>
     </Form>
   );
 }

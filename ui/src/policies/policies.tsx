@@ -1,64 +1,68 @@
 import { Plus, ScrollText } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { list } from "../api";
-import { permissions } from "../may";
-import { Button } from "../parts/button";
-import { Dialog } from "../parts/dialog";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { Item } from "../parts/item";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { LongList } from "../parts/long-list";
-import { Title } from "../parts/title";
-import { go, link } from "../place";
-import { Tester } from "./tester";
+import { listKeys } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Button } from "../components/button";
+import { Dialog } from "../components/dialog";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { VirtualList } from "../components/virtual-list";
+import { navigate, routeHref } from "../router";
+import { PolicyTester } from "./tester";
 
-const NEW = "sys/policies/acl/new";
-const EXPLAIN = "sys/internal/acl/explain";
+const NEW_POLICY_PATH = "sys/policies/acl/new";
+const EXPLAIN_PATH = "sys/internal/acl/explain";
 
-const FACTS: Record<string, string> = {
+const BUILT_IN_DESCRIPTIONS: Record<string, string> = {
   root: "May do everything, and cannot be changed",
   default: "Applies to everybody who logs in",
 };
 
-export function Policies(): JSX.Element {
+export function PoliciesPage(): JSX.Element {
   const [adding, setAdding] = useState(false);
   const [name, setName] = useState("");
-  const found = useLoaded(
-    async () => ({ names: await list("sys/policies/acl"), may: await permissions(NEW, EXPLAIN) }),
+  const query = useQuery(
+    async () => ({
+      names: await listKeys("sys/policies/acl"),
+      may: await fetchCapabilities(NEW_POLICY_PATH, EXPLAIN_PATH),
+    }),
     [],
   );
   const close = (): void => setAdding(false);
   return (
     <>
-      <Title text="Policies" about="Rules for what people and programs may do.">
-        {found.value?.may(NEW, "update") ? (
+      <PageTitle text="Policies" description="Rules for what people and programs may do.">
+        {query.value?.may(NEW_POLICY_PATH, "update") ? (
           <Button label="New policy" icon={Plus} kind="main" onClick={() => setAdding(true)} />
         ) : null}
-      </Title>
-      <Loaded of={found}>
+      </PageTitle>
+      <QueryResult query={query}>
         {({ names, may }) => (
           <div class="sides wide">
-            <LongList label="Policies" items={names}>
-              {(each, attributes) => (
-                <Item
+            <VirtualList label="Policies" items={names}>
+              {(policy, attributes) => (
+                <ListItem
                   {...attributes}
                   icon={ScrollText}
-                  name={each}
-                  facts={FACTS[each]}
-                  to={each === "root" ? undefined : link("policies", each)}
+                  name={policy}
+                  subtitle={BUILT_IN_DESCRIPTIONS[policy]}
+                  href={policy === "root" ? undefined : routeHref("policies", policy)}
                 />
               )}
-            </LongList>
-            {may(EXPLAIN, "update", "sudo") ? <Tester /> : null}
+            </VirtualList>
+            {may(EXPLAIN_PATH, "update", "sudo") ? <PolicyTester /> : null}
           </div>
         )}
-      </Loaded>
+      </QueryResult>
       {adding ? (
-        <Dialog title="New policy" close={close}>
-          <Form action={async () => go("policies", name)} submit="Next" cancel={close}>
-            <Field label="Name" required autofocus value={name} onText={setName} />
+        <Dialog title="New policy" onClose={close}>
+          <Form action={async () => navigate("policies", name)} submitLabel="Next" onCancel={close}>
+            <Field label="Name" required autofocus value={name} onValueChange={setName} />
           </Form>
         </Dialog>
       ) : null}

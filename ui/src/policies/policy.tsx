@@ -1,55 +1,64 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encoded, get, list } from "../api";
-import { permissions } from "../may";
-import { Crumbs } from "../parts/crumbs";
-import { Field } from "../parts/field";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Title } from "../parts/title";
-import { type Kv, kvMounts, toKv } from "../secrets/kv";
-import { Editor, type Stored } from "./editor";
-import { Holders } from "./holders";
-import { Meaning } from "./meaning";
-import { findWantedRule } from "./wanted-rule";
+import { encodePath, get, listKeys } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { Field } from "../components/field";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { type KvMount, listKvMounts, toKvMount } from "../secrets/kv";
+import { PolicyEditor, type StoredPolicy } from "./editor";
+import { PolicyHolders } from "./holders";
+import { PolicySummary } from "./policy-summary";
+import { takeRuleHighlight } from "./rule-highlight";
 
-/** ``path``: the name of the policy, as somebody may have typed it. */
-export function PolicyPage({ path: typed }: { path: string }): JSX.Element {
-  const name = typed.trim().toLowerCase(); // as the server does: otherwise a new "Admin" would replace "admin"
+/** Shows a policy in the editor, or read-only without the update capability. `path` is the policy name. */
+export function PolicyPage({ path: rawName }: { path: string }): JSX.Element {
+  const name = rawName.trim().toLowerCase(); // like the server, or a new "Admin" would overwrite "admin"
   const path = `sys/policies/acl/${name}`;
-  const policy = useLoaded(async () => {
-    const known = (await list("sys/policies/acl")).includes(name);
+  const policy = useQuery(async () => {
+    const exists = (await listKeys("sys/policies/acl")).includes(name);
     return {
-      stored: known ? await get<Stored>(encoded(path)) : null,
-      may: await permissions(path),
-      kvs: (await kvMounts()).map(toKv),
+      stored: exists ? await get<StoredPolicy>(encodePath(path)) : null,
+      may: await fetchCapabilities(path),
+      kvs: (await listKvMounts()).map(toKvMount),
     };
   }, []);
   return (
     <>
-      <Crumbs to={[["#/policies", "Policies"]]} />
-      <Title text={name} />
-      <Loaded of={policy}>
+      <Breadcrumbs links={[["#/policies", "Policies"]]} />
+      <PageTitle text={name} />
+      <QueryResult query={policy}>
         {({ stored, may, kvs }) =>
           may(path, "update") ? (
-            <Editor name={name} stored={stored} mayDelete={may(path, "delete") && name !== "default"} kvs={kvs} />
+            <PolicyEditor name={name} stored={stored} mayDelete={may(path, "delete") && name !== "default"} kvs={kvs} />
           ) : (
             <>
-              <ReadOnly text={stored?.policy ?? ""} kvs={kvs} />
-              <Holders policy={name} />
+              <ReadOnlyPolicy text={stored?.policy ?? ""} kvs={kvs} />
+              <PolicyHolders policy={name} />
             </>
           )
         }
-      </Loaded>
+      </QueryResult>
     </>
   );
 }
 
-function ReadOnly({ text, kvs }: { text: string; kvs: Kv[] }): JSX.Element {
-  const [selected] = useState(() => findWantedRule(text));
+function ReadOnlyPolicy({ text, kvs }: { text: string; kvs: KvMount[] }): JSX.Element {
+  const [selection] = useState(() => takeRuleHighlight(text));
   return (
     <>
-      <Field label="Rules" multiline size={16} readOnly selected={selected} value={text} onText={() => undefined} />
-      <Meaning text={text} kvs={kvs} />
+      <Field
+        label="Rules"
+        multiline
+        size={16}
+        readOnly
+        initialSelection={selection}
+        value={text}
+        onValueChange={() => undefined}
+      />
+      <PolicySummary text={text} kvs={kvs} />
     </>
   );
 }

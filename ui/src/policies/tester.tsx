@@ -1,60 +1,63 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { post } from "../api";
-import { Card } from "../parts/card";
-import { Choice } from "../parts/choice";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { Table } from "../parts/table";
-import { Verdict } from "../parts/verdict";
-import type { Decision } from "../refusals";
-import { kvMounts, toKv } from "../secrets/kv";
-import { meant } from "./versioned-path";
+import { AclExplanation } from "../components/acl-explanation";
+import { Card } from "../components/card";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { Select } from "../components/select";
+import { Table } from "../components/table";
+import type { AclDecision } from "../denials";
+import { listKvMounts, toKvMount } from "../secrets/kv";
+import { suggestKvV2Path } from "./kv-v2-path";
 
-const OPERATIONS = ["read", "create", "update", "patch", "delete", "list", "scan"].map((each) => [each, each] as const);
+const OPERATIONS = ["read", "create", "update", "patch", "delete", "list", "scan"].map((name) => [name, name] as const);
 
-/** Says whether a token may do something, and which rule decides. */
-export function Tester(): JSX.Element {
+/** Renders a form that tests whether a token may perform an operation on a path, and shows the deciding rule. */
+export function PolicyTester(): JSX.Element {
   const [token, setToken] = useState("");
   const [path, setPath] = useState("");
   const [operation, setOperation] = useState("read");
-  const [found, setFound] = useState<{ decision: Decision; meant: string | null } | null>(null);
+  const [result, setResult] = useState<{ decision: AclDecision; suggestedPath: string | null } | null>(null);
   const test = async (path: string): Promise<void> => {
-    setFound(null);
-    const typed = token.trim();
-    const who = /^(hv[sb]|[sb])\./.test(typed) ? { token: typed } : { accessor: typed };
-    const decision = await post<Decision>("sys/internal/acl/explain", { ...who, path, operation });
-    setFound({ decision, meant: meant(path, operation, (await kvMounts()).map(toKv)) });
+    setResult(null);
+    const credential = token.trim();
+    const subject = /^(hv[sb]|[sb])\./.test(credential) ? { token: credential } : { accessor: credential };
+    const decision = await post<AclDecision>("sys/internal/acl/explain", { ...subject, path, operation });
+    setResult({ decision, suggestedPath: suggestKvV2Path(path, operation, (await listKvMounts()).map(toKvMount)) });
   };
-  const testOther = async (other: string): Promise<void> => {
-    setPath(other);
-    await test(other);
+  const testSuggestedPath = async (suggested: string): Promise<void> => {
+    setPath(suggested);
+    await test(suggested);
   };
   return (
     <Card title="May this token do that?">
-      <Form action={() => test(path)} submit="Test" minor>
-        <Field label="Token or accessor" type="password" required value={token} onText={setToken} />
-        <Choice label="Operation" value={operation} options={OPERATIONS} onText={setOperation} />
-        <Field label="Path" required placeholder="secret/data/my-app/database" value={path} onText={setPath} />
+      <Form action={() => test(path)} submitLabel="Test" secondary>
+        <Field label="Token or accessor" type="password" required value={token} onValueChange={setToken} />
+        <Select label="Operation" value={operation} options={OPERATIONS} onValueChange={setOperation} />
+        <Field label="Path" required placeholder="secret/data/my-app/database" value={path} onValueChange={setPath} />
       </Form>
       <div role="status">
-        {found?.meant ? (
+        {result?.suggestedPath ? (
           <>
             <p>
-              This mount keeps versions, so the rules for its secrets need the path <code>{found.meant}</code>.
+              This mount keeps versions, so the rules for its secrets need the path <code>{result.suggestedPath}</code>.
             </p>
-            <Form submit="Test that path" minor action={() => testOther(found.meant ?? "")} />
+            <Form submitLabel="Test that path" secondary action={() => testSuggestedPath(result.suggestedPath ?? "")} />
           </>
         ) : null}
-        {found ? (
+        {result ? (
           <>
             <p>
-              <Verdict of={found.decision} />
+              <AclExplanation decision={result.decision} />
             </p>
             <Table
-              head={["Policy", "Capabilities for this rule"]}
-              empty=""
-              rows={Object.entries(found.decision.policies).map(([name, gives]) => [name, gives.join(", ")])}
+              headers={["Policy", "Capabilities for this rule"]}
+              emptyText=""
+              rows={Object.entries(result.decision.policies).map(([name, capabilities]) => [
+                name,
+                capabilities.join(", "),
+              ])}
             />
           </>
         ) : null}

@@ -1,15 +1,15 @@
 import { ScrollText } from "lucide-preact";
 import type { View } from "../view";
-import { Policies } from "./policies";
+import { PoliciesPage } from "./policies";
 import { PolicyPage } from "./policy";
 
-export const policies: View = {
+export const policiesView: View = {
   name: "policies",
   title: "Policies",
   icon: ScrollText,
   group: "Access",
-  page: Policies,
-  part: PolicyPage,
-  paths: ["sys/policies/acl"],
-  shown: (may) => may("sys/policies/acl", "list"),
+  page: PoliciesPage,
+  subpage: PolicyPage,
+  capabilityPaths: ["sys/policies/acl"],
+  isVisible: (may) => may("sys/policies/acl", "list"),
 };

@@ -1,73 +1,83 @@
 import { KeyRound, Plus } from "lucide-preact";
 import type { JSX } from "preact";
-import { ownRules } from "../may";
-import { Empty } from "../parts/empty";
-import { useLoaded } from "../parts/loaded";
-import { Opener } from "../parts/opener";
-import type { Kv } from "./kv";
-import { NoMount, NothingVisible } from "./no-mount";
-import { inside, mayOnlyWrite, type Place, writable } from "./reach";
-import { SecretName } from "./secret-name";
+import { fetchAclRules } from "../capabilities";
+import { DialogButton } from "../components/dialog-button";
+import { EmptyState } from "../components/empty-state";
+import { useQuery } from "../components/use-query";
+import { findWritableLocations, isWriteOnly, type KvLocation, listFolder } from "./accessible-paths";
+import type { KvMount } from "./kv";
+import { NoAccess, NoKvMount } from "./no-mount";
+import { SecretNameForm } from "./secret-name";
 
-/** A button for a new secret, if the token may create one in any of these places. */
-export function NewSecret({ places, main }: { places: Place[]; main?: boolean }): JSX.Element | null {
-  return places.length ? (
-    <Opener label="New secret" icon={Plus} kind={main ? "main" : undefined}>
-      {(close) => <SecretName places={places} submit="Next" close={close} />}
-    </Opener>
+/** Renders the "New secret" button for the given writable locations, or nothing if there are none. */
+export function NewSecretButton({
+  locations,
+  primary,
+}: {
+  locations: KvLocation[];
+  primary?: boolean;
+}): JSX.Element | null {
+  return locations.length ? (
+    <DialogButton label="New secret" icon={Plus} kind={primary ? "main" : undefined}>
+      {(close) => <SecretNameForm locations={locations} submitLabel="Next" onClose={close} />}
+    </DialogButton>
   ) : null;
 }
 
 interface Props {
-  kvs: Kv[];
+  kvs: KvMount[];
   folder?: string;
-  /** Whether this is what most people want next. */
-  main?: boolean;
+  /** Style the button as the page's primary action. */
+  primary?: boolean;
 }
 
-export function AddSecret({ kvs, folder, main }: Props): JSX.Element | null {
-  const places = useLoaded(() => writable(kvs, folder), []).value;
-  return places ? <NewSecret places={places} main={main} /> : null;
+/** Looks up where the token can create secrets in `folder`, and renders the "New secret" button for those locations. */
+export function AddSecretButton({ kvs, folder, primary }: Props): JSX.Element | null {
+  const locations = useQuery(() => findWritableLocations(kvs, folder), []).value;
+  return locations ? <NewSecretButton locations={locations} primary={primary} /> : null;
 }
 
-/** For rules with a wildcard: the page cannot know which names they mean. */
-export const UNLISTED = "You may not see a list of the secrets here. If you know the name of one, type it.";
+/** Shown for rules with wildcards, from which the UI cannot derive secret names. */
+export const CANNOT_LIST_MESSAGE = "You may not see a list of the secrets here. If you know the name of one, type it.";
 
-/** Stands where there is no secret, or none that the user may see. ``writing``: whether the first one is being written. */
-export function NoSecret({
+/**
+ * Renders the empty state for a list of secrets, depending on what the token may list and create. `isCreating` hides
+ * the "New secret" button while the editor is open.
+ */
+export function NoSecrets({
   kvs,
   folder = "",
-  writing,
-}: Omit<Props, "main"> & { writing?: boolean }): JSX.Element | null {
-  const found = useLoaded(async () => {
-    const [rules, ...lists] = await Promise.all([ownRules(), ...kvs.map((kv) => inside(kv, folder))]);
-    const refused = kvs.filter((_, place) => lists[place]?.refused);
+  isCreating,
+}: Omit<Props, "primary"> & { isCreating?: boolean }): JSX.Element | null {
+  const access = useQuery(async () => {
+    const [rules, ...lists] = await Promise.all([fetchAclRules(), ...kvs.map((kv) => listFolder(kv, folder))]);
+    const unlistable = kvs.filter((_, index) => lists[index]?.listError);
     return {
-      places: await writable(kvs, folder),
-      unlisted: refused.filter((kv) => !mayOnlyWrite(rules, kv)).map((kv) => ({ kv, folder })),
-      unseen: refused.length > 0,
+      locations: await findWritableLocations(kvs, folder),
+      unlisted: unlistable.filter((kv) => !isWriteOnly(rules, kv)).map((kv) => ({ kv, folder })),
+      listDenied: unlistable.length > 0,
     };
   }, []).value;
-  if (!found) return null;
-  const { places, unlisted, unseen } = found;
-  if (!kvs.length) return <NoMount />;
+  if (!access) return null;
+  const { locations, unlisted, listDenied } = access;
+  if (!kvs.length) return <NoKvMount />;
   if (unlisted.length) {
     return (
       <>
-        <p>{UNLISTED}</p>
-        <SecretName places={unlisted} submit="Open" />
+        <p>{CANNOT_LIST_MESSAGE}</p>
+        <SecretNameForm locations={unlisted} submitLabel="Open" />
       </>
     );
   }
-  return places.length ? (
-    <Empty
+  return locations.length ? (
+    <EmptyState
       icon={KeyRound}
-      title={unseen ? "You may store secrets, but not see them" : "Nothing is stored here yet"}
+      title={listDenied ? "You may store secrets, but not see them" : "Nothing is stored here yet"}
       text="A secret has a name and any number of values."
     >
-      {writing ? null : <NewSecret places={places} main />}
-    </Empty>
+      {isCreating ? null : <NewSecretButton locations={locations} primary />}
+    </EmptyState>
   ) : (
-    <NothingVisible />
+    <NoAccess />
   );
 }

@@ -1,36 +1,38 @@
 import { Copy } from "lucide-preact";
 import type { JSX } from "preact";
-import { type Data, Unapproved } from "../api";
-import { Button } from "../parts/button";
-import { copy } from "../parts/clipboard";
-import { sayFailure } from "../parts/toast";
-import { shown } from "./differences";
-import { go } from "../place";
-import { inOrder, isOpen, isTotp } from "./kinds";
-import type { Kv } from "./kv";
-import { readData } from "./stored";
+import { ApprovalRequiredError, type Data } from "../api";
+import { Button } from "../components/button";
+import { copyToClipboard } from "../components/clipboard";
+import { showErrorToast } from "../components/toast";
+import { navigate } from "../router";
+import { formatValue } from "./diff";
+import type { KvMount } from "./kv";
+import { readSecretData } from "./secrets-api";
+import { isNonSensitive, isTotp, sortedEntries } from "./value-kinds";
 
-/** The value that people want most often: the password, or whatever else is hidden first. */
-function wanted(data: Data): [string, string] {
-  const values = inOrder(data).map(([name, value]): [string, string] => [name, shown(value)]);
-  const hidden = values.filter(([name, value]) => !isOpen(name, value) && !isTotp(name, value));
-  const first = hidden[0] ?? values[0];
+/**
+ * Return the key and value to copy: the first sensitive one, usually the password, or else the first. Throws if empty.
+ */
+function primaryValue(data: Data): [string, string] {
+  const values = sortedEntries(data).map(([name, value]): [string, string] => [name, formatValue(value)]);
+  const sensitive = values.filter(([name, value]) => !isNonSensitive(name, value) && !isTotp(name, value));
+  const first = sensitive[0] ?? values[0];
   if (!first) throw new Error("There are no values in it.");
   return first;
 }
 
-/** A button that copies the password of a secret that is not open. */
-export function CopySecret({ kv, name }: { kv: Kv; name: string }): JSX.Element {
+/** Renders a button that fetches a secret and copies its password without opening it. */
+export function CopySecretButton({ kv, name }: { kv: KvMount; name: string }): JSX.Element {
   const title = name.split("/").pop() ?? "";
-  const copyIt = async (): Promise<void> => {
+  const handleCopy = async (): Promise<void> => {
     let label = "";
-    const read = async (): Promise<string> => {
-      const { data } = await readData(kv, name, 0);
-      const [found, value] = wanted((kv.versioned ? data.data : data) as Data);
-      label = found;
+    const readValue = async (): Promise<string> => {
+      const { data } = await readSecretData(kv, name, 0);
+      const [key, value] = primaryValue((kv.versioned ? data.data : data) as Data);
+      label = key;
       return value;
     };
-    await copy(read(), () => `${label} of ${title}`);
+    await copyToClipboard(readValue(), () => `${label} of ${title}`);
   };
   return (
     <Button
@@ -39,8 +41,8 @@ export function CopySecret({ kv, name }: { kv: Kv; name: string }): JSX.Element 
       iconOnly
       kind="bare"
       onClick={() =>
-        void copyIt().catch((error: Error) =>
-          error instanceof Unapproved ? go("secrets", kv.path + name) : sayFailure(error),
+        void handleCopy().catch((error: Error) =>
+          error instanceof ApprovalRequiredError ? navigate("secrets", kv.path + name) : showErrorToast(error),
         )
       }
     />

@@ -1,73 +1,83 @@
 import type { JSX } from "preact";
 import { post } from "../api";
-import { Risky } from "../parts/risky";
-import { say } from "../parts/toast";
-import { afterDeletion } from "../parts/words";
-import { go } from "../place";
-import { isWhole, removeNewest, removeWhole, restoreWhole } from "./deletion";
-import type { Kv } from "./kv";
-import { read, type Stored } from "./stored";
+import { ConfirmButton } from "../components/confirm-button";
+import { showToast } from "../components/toast";
+import { describeRetention } from "../format";
+import { navigate } from "../router";
+import type { KvMount } from "./kv";
+import {
+  deleteAllVersions,
+  deleteLatestVersion,
+  readSecret,
+  restoreDeletedSecret,
+  shouldDeleteAllVersions,
+  type StoredSecret,
+} from "./secrets-api";
 
 interface Props {
-  kv: Kv;
+  kv: KvMount;
   name: string;
-  found: Stored;
-  /** Called when something has changed, and the secret is still there. */
-  changed: () => void;
-  /** Called when the secret is gone. */
-  gone: () => void;
+  secret: StoredSecret;
+  /** Called after a change that leaves the secret in the list. */
+  onChanged: () => void;
+  /** Called after the secret has been removed entirely. */
+  onDeleted: () => void;
 }
 
-/** The button that deletes what is shown: the secret, or an older version of it. */
-export function DeleteSecret({ kv, name, found, changed, gone }: Props): JSX.Element | null {
-  const { may, version, newest, data } = found;
+/** Renders the button that deletes the displayed version or the whole secret, as the token's capabilities allow. */
+export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: Props): JSX.Element | null {
+  const { may, version, latestVersion, data } = secret;
   const title = name.split("/").pop() ?? "";
-  const isOld = version < newest;
-  const whole = !isOld && isWhole(kv, may, Boolean(data));
-  if (!newest || !(whole || (data && (may.delete || (may.deleteNewest && !isOld))))) return null;
+  const isOldVersion = version < latestVersion;
+  const allVersions = !isOldVersion && shouldDeleteAllVersions(kv, may, Boolean(data));
+  if (!latestVersion || !(allVersions || (data && (may.delete || (may.deleteNewest && !isOldVersion))))) return null;
 
-  /** Delete only what the user has seen: somebody else may have saved the secret meanwhile. */
+  /** Wrap a deletion so that it is skipped if someone has written a newer version than the user saw. */
   const ifUnchanged = (action: () => Promise<void>) => async (): Promise<void> => {
-    if ((await read(kv, name, 0)).newest === newest) return action();
-    say("Somebody else has changed this secret meanwhile, so it was not deleted. Look at it first.");
-    changed();
+    if ((await readSecret(kv, name, 0)).latestVersion === latestVersion) return action();
+    showToast("Somebody else has changed this secret meanwhile, so it was not deleted. Look at it first.");
+    onChanged();
   };
   const deleteVersion = async (): Promise<void> => {
-    if (may.delete) await post(kv.at("delete", name), { versions: [version] });
-    else await removeNewest(kv, name);
+    if (may.delete) await post(kv.encodedApiPath("delete", name), { versions: [version] });
+    else await deleteLatestVersion(kv, name);
     if (!kv.versioned) {
-      say(`${title} is deleted.`);
-      return gone();
+      showToast(`${title} is deleted.`);
+      return onDeleted();
     }
-    const undo = (): Promise<void> => post(kv.at("undelete", name), { versions: [version] }).then(changed);
-    say(isOld ? `Version ${version} is deleted.` : `${title} is deleted.`, may.undelete ? undo : undefined);
-    changed();
+    const undo = (): Promise<void> =>
+      post(kv.encodedApiPath("undelete", name), { versions: [version] }).then(onChanged);
+    showToast(
+      isOldVersion ? `Version ${version} is deleted.` : `${title} is deleted.`,
+      may.undelete ? undo : undefined,
+    );
+    onChanged();
   };
   const deleteAll = async (): Promise<void> => {
-    await removeWhole(kv, name);
+    await deleteAllVersions(kv, name);
     const undo = async (): Promise<void> => {
-      await restoreWhole(kv, name);
-      go("secrets", kv.path + name);
-      changed();
+      await restoreDeletedSecret(kv, name);
+      navigate("secrets", kv.path + name);
+      onChanged();
     };
-    say(`${title} is deleted.`, kv.keptFor && may.restore ? undo : undefined);
-    gone();
+    showToast(`${title} is deleted.`, kv.retentionSeconds && may.restore ? undo : undefined);
+    onDeleted();
   };
-  if (whole) {
+  if (allVersions) {
     return (
-      <Risky
-        label={kv.keptFor ? "Delete" : "Delete for good"}
+      <ConfirmButton
+        label={kv.retentionSeconds ? "Delete" : "Delete for good"}
         action={ifUnchanged(deleteAll)}
-        question={`Delete this secret with all its versions? ${afterDeletion(kv.keptFor, may.restore)}`}
+        question={`Delete this secret with all its versions? ${describeRetention(kv.retentionSeconds, may.restore)}`}
       />
     );
   }
-  const what = isOld ? `version ${version}` : "this secret";
+  const target = isOldVersion ? `version ${version}` : "this secret";
   return (
-    <Risky
-      label={isOld ? `Delete version ${version}` : "Delete"}
-      action={isOld ? deleteVersion : ifUnchanged(deleteVersion)}
-      question={kv.versioned ? `Delete ${what}? It can be restored.` : "Delete this secret for good?"}
+    <ConfirmButton
+      label={isOldVersion ? `Delete version ${version}` : "Delete"}
+      action={isOldVersion ? deleteVersion : ifUnchanged(deleteVersion)}
+      question={kv.versioned ? `Delete ${target}? It can be restored.` : "Delete this secret for good?"}
     />
   );
 }

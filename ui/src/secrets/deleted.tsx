@@ -1,96 +1,101 @@
 import { Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
-import { get, list, post, remove } from "../api";
-import { mountAt } from "../engines/mounts";
-import { Crumbs } from "../parts/crumbs";
-import { Empty } from "../parts/empty";
-import { First, MOST_ROWS } from "../parts/first";
-import { Form } from "../parts/form";
-import { Item } from "../parts/item";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Risky } from "../parts/risky";
-import { Title } from "../parts/title";
-import { moment } from "../parts/words";
-import { go, link } from "../place";
-import { permissions } from "../may";
-import { type Kv, toKv } from "./kv";
+import { get, listKeys, post, remove } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { ConfirmButton } from "../components/confirm-button";
+import { EmptyState } from "../components/empty-state";
+import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { fetchMountForPath } from "../engines/mounts";
+import { formatDateTime } from "../format";
+import { navigate, routeHref } from "../router";
+import { type KvMount, toKvMount } from "./kv";
 
-const MOST_FOLDERS = 1000;
+const MAX_FOLDERS = 1000;
 
-/** The paths of all deleted secrets that can be restored. */
-async function namesIn(kv: Kv): Promise<string[]> {
-  const found: string[] = [];
+/** List the paths of a mount's restorable deleted secrets, visiting at most MAX_FOLDERS folders. */
+async function listDeletedSecrets(kv: KvMount): Promise<string[]> {
+  const paths: string[] = [];
   const folders = [""];
-  for (let count = 0; folders.length && count < MOST_FOLDERS; count++) {
+  for (let count = 0; folders.length && count < MAX_FOLDERS; count++) {
     const folder = folders.shift() ?? "";
-    const names = await list(kv.at("deleted", folder));
-    for (const name of names) (name.endsWith("/") ? folders : found).push(folder + name);
+    const names = await listKeys(kv.encodedApiPath("deleted", folder));
+    for (const name of names) (name.endsWith("/") ? folders : paths).push(folder + name);
   }
-  return found;
+  return paths;
 }
 
-/** The deleted secrets of a mount that can be restored. ``path``: that of the mount. */
-export function Deleted({ path }: { path: string }): JSX.Element {
-  const found = useLoaded(async () => {
-    const kv = toKv(await mountAt(path));
-    const names = await namesIn(kv);
-    const may = await permissions(kv.full("restore", "new"), kv.full("data", "new"), kv.full("deleted", "new"));
-    const untils = names.slice(0, MOST_ROWS).map(async (name) => {
-      const { restorable_until: until } = await get<{ restorable_until: string }>(kv.at("deleted", name));
+/** Lists a mount's deleted secrets, with actions to restore or purge them. `path` is the mount path. */
+export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
+  const query = useQuery(async () => {
+    const kv = toKvMount(await fetchMountForPath(path));
+    const names = await listDeletedSecrets(kv);
+    const may = await fetchCapabilities(
+      kv.apiPath("restore", "new"),
+      kv.apiPath("data", "new"),
+      kv.apiPath("deleted", "new"),
+    );
+    const lookups = names.slice(0, MAX_ROWS).map(async (name) => {
+      const { restorable_until: until } = await get<{ restorable_until: string }>(kv.encodedApiPath("deleted", name));
       return { name, until };
     });
     return {
       kv,
       count: names.length,
-      all: await Promise.all(untils),
-      mayRestore: may(kv.full("restore", "new"), "update") && may(kv.full("data", "new"), "create"),
-      mayForget: may(kv.full("deleted", "new"), "delete"),
+      secrets: await Promise.all(lookups),
+      mayRestore: may(kv.apiPath("restore", "new"), "update") && may(kv.apiPath("data", "new"), "create"),
+      mayPurge: may(kv.apiPath("deleted", "new"), "delete"),
     };
   }, []);
   return (
     <>
-      <Crumbs
-        to={[
+      <Breadcrumbs
+        links={[
           ["#/secrets", "Secrets"],
-          [link("secrets", path), path.slice(0, -1)],
+          [routeHref("secrets", path), path.slice(0, -1)],
         ]}
       />
-      <Title text="Deleted secrets" about="They can be restored with all their versions." />
-      <Loaded of={found}>
-        {({ kv, count, all, mayRestore, mayForget }) =>
-          all.length ? (
+      <PageTitle text="Deleted secrets" description="They can be restored with all their versions." />
+      <QueryResult query={query}>
+        {({ kv, count, secrets, mayRestore, mayPurge }) =>
+          secrets.length ? (
             <>
-              <First of={count} />
+              <TruncationNotice total={count} />
               <ul class="list">
-                {all.map(({ name, until }) => (
-                  <Item key={name} name={name} facts={`Until ${moment(until)}`}>
+                {secrets.map(({ name, until }) => (
+                  <ListItem key={name} name={name} subtitle={`Until ${formatDateTime(until)}`}>
                     {mayRestore ? (
                       <Form
-                        submit="Restore"
-                        minor
+                        submitLabel="Restore"
+                        secondary
                         action={async () => {
-                          await post(kv.at("restore", name));
-                          go("secrets", kv.path + name);
+                          await post(kv.encodedApiPath("restore", name));
+                          navigate("secrets", kv.path + name);
                         }}
                       />
                     ) : null}
-                    {mayForget ? (
-                      <Risky
+                    {mayPurge ? (
+                      <ConfirmButton
                         label={`Delete ${name} for good`}
                         icon={Trash2}
                         question={`Delete ${name} for good? Nobody can restore it then.`}
-                        action={() => remove(kv.at("deleted", name)).then(found.reload)}
+                        action={() => remove(kv.encodedApiPath("deleted", name)).then(query.reload)}
                       />
                     ) : null}
-                  </Item>
+                  </ListItem>
                 ))}
               </ul>
             </>
           ) : (
-            <Empty icon={Trash2} title="There are none" />
+            <EmptyState icon={Trash2} title="There are none" />
           )
         }
-      </Loaded>
+      </QueryResult>
     </>
   );
 }

@@ -2,103 +2,111 @@ import { Braces, Eye, EyeOff, GitCompareArrows, List } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Data } from "../api";
-import { Button } from "../parts/button";
-import { Check } from "../parts/check";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { say } from "../parts/toast";
-import { useUnsaved } from "../place";
-import { Changes } from "./changes";
-import { differences, onTop } from "./differences";
-import { Entry } from "./entry";
-import { Generator } from "./generator";
-import type { Kv } from "./kv";
-import { EMPTY, type Row, SUGGESTED, toData, toDataFromJson, toRows } from "./rows";
-import { type Stored, write, writeUnseen } from "./stored";
+import { Button } from "../components/button";
+import { Checkbox } from "../components/checkbox";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { showToast } from "../components/toast";
+import { useUnsavedChangesWarning } from "../router";
+import { diffSecrets, mergeChanges } from "./diff";
+import { DiffTable } from "./diff-table";
+import { EditorRowFields } from "./editor-row";
+import { dataToRows, type EditorRow, EMPTY_ROW, parseSecretJson, rowsToData, SUGGESTED_ROWS } from "./editor-rows";
+import type { KvMount } from "./kv";
+import { PasswordGeneratorDialog } from "./password-generator";
+import { type StoredSecret, writeSecret, writeSecretWithoutReading } from "./secrets-api";
 
 interface Props {
-  kv: Kv;
+  kv: KvMount;
   name: string;
-  found: Stored;
-  /** The value that gets a new password first, if any. */
-  rotate: string;
-  done: () => void;
-  cancel: () => void;
+  secret: StoredSecret;
+  /** The key for which the password generator opens initially, or "". */
+  rotateKey: string;
+  onDone: () => void;
+  onCancel: () => void;
 }
 
-/** Edits a secret. If somebody else has changed it meanwhile, the user's changes are put on top of theirs. */
-export function Editor({ kv, name, found, rotate, done, cancel }: Props): JSX.Element {
-  const [base, setBase] = useState<Pick<Stored, "data" | "newest">>(found);
+/** Edits a secret as rows or JSON. After a concurrent write, it merges the user's changes and shows them for review. */
+export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: Props): JSX.Element {
+  const [base, setBase] = useState<Pick<StoredSecret, "data" | "latestVersion">>(secret);
   const before = base.data ?? {};
-  const overtaken = base !== found;
-  const [first] = useState(() => (found.data ? toRows(before) : SUGGESTED));
-  const [rows, setRows] = useState(first);
+  const hasConflict = base !== secret;
+  const [initialRows] = useState(() => (secret.data ? dataToRows(before) : SUGGESTED_ROWS));
+  const [rows, setRows] = useState(initialRows);
   const [json, setJson] = useState<string | null>(null);
-  const [visible, setVisible] = useState(!found.data);
-  const [next, setNext] = useState<Data | null>(null);
+  const [visible, setVisible] = useState(!secret.data);
+  const [preview, setPreview] = useState<Data | null>(null);
   const [replace, setReplace] = useState(false);
-  const [generating, setGenerating] = useState(rotate ? first.findIndex(({ key }) => key === rotate) : -1);
+  const [generatorRowIndex, setGeneratorRowIndex] = useState(
+    rotateKey ? initialRows.findIndex(({ key }) => key === rotateKey) : -1,
+  );
   const [saved, setSaved] = useState(false);
-  useUnsaved(!saved && (rows !== first || json !== null));
-  const change = (place: number, to: Partial<Row>): void =>
-    setRows((all) => {
-      const changed = all.map((row, number) => (number === place ? { ...row, ...to } : row));
-      const last = changed.at(-1);
-      return last?.key || last?.text ? [...changed, EMPTY] : changed;
+  useUnsavedChangesWarning(!saved && (rows !== initialRows || json !== null));
+  const updateRow = (index: number, patch: Partial<EditorRow>): void =>
+    setRows((previous) => {
+      const updated = previous.map((row, position) => (position === index ? { ...row, ...patch } : row));
+      const last = updated.at(-1);
+      return last?.key || last?.text ? [...updated, EMPTY_ROW] : updated;
     });
-  const typed = (): Data => (json === null ? toData(rows) : toDataFromJson(json));
+  const currentData = (): Data => (json === null ? rowsToData(rows) : parseSecretJson(json));
   const save = async (data: Data): Promise<void> => {
-    if (base.data && differences(before, data).every(({ kind }) => kind === "same")) {
-      say("There was nothing to save.");
-      return overtaken ? done() : cancel();
+    if (base.data && diffSecrets(before, data).every(({ kind }) => kind === "same")) {
+      showToast("There was nothing to save.");
+      return hasConflict ? onDone() : onCancel();
     }
-    const now = found.unseen
-      ? await writeUnseen(kv, name, data, replace, found.may)
-      : await write(kv, name, data, base);
-    if (now) {
-      const merged = now.data ? onTop(before, data, now.data) : data;
-      setBase(now);
-      setRows(toRows(merged));
+    const conflicting = secret.writeOnly
+      ? await writeSecretWithoutReading(kv, name, data, replace, secret.may)
+      : await writeSecret(kv, name, data, base);
+    if (conflicting) {
+      const merged = conflicting.data ? mergeChanges(before, data, conflicting.data) : data;
+      setBase(conflicting);
+      setRows(dataToRows(merged));
       setJson(json === null ? null : JSON.stringify(merged, null, 2));
-      return setNext(merged);
+      return setPreview(merged);
     }
-    say(`${name.split("/").pop()} is saved.`);
+    showToast(`${name.split("/").pop()} is saved.`);
     setSaved(true);
-    done();
+    onDone();
   };
   const toggleJson = async (): Promise<void> => {
-    if (json === null) return setJson(JSON.stringify(toData(rows), null, 2));
-    setRows(toRows(toDataFromJson(json), false));
+    if (json === null) return setJson(JSON.stringify(rowsToData(rows), null, 2));
+    setRows(dataToRows(parseSecretJson(json), false));
     setJson(null);
   };
-  const row = rows[generating];
+  const row = rows[generatorRowIndex];
   return (
     <>
-      {next ? (
+      {preview ? (
         <>
-          {overtaken ? (
+          {hasConflict ? (
             <p class="problem" role="alert">
               Somebody else has changed this secret meanwhile. Nothing is lost: these are your changes, on top of
               theirs.
             </p>
           ) : null}
-          <Changes title="What changes" head={["Now", "Then"]} before={before} after={next} />
+          <DiffTable title="What changes" headers={["Now", "Then"]} before={before} after={preview} />
           <Form
-            action={() => save(next)}
-            submit={kv.versioned ? `Write version ${base.newest + 1}` : "Write"}
-            cancel={() => setNext(null)}
+            action={() => save(preview)}
+            submitLabel={kv.versioned ? `Write version ${base.latestVersion + 1}` : "Write"}
+            onCancel={() => setPreview(null)}
             cancelLabel="Back"
           />
         </>
       ) : null}
-      <div hidden={Boolean(next)}>
+      <div hidden={Boolean(preview)}>
         <Form
-          action={() => save(typed())}
-          submit="Save"
-          cancel={overtaken ? done : cancel}
-          more={[
+          action={() => save(currentData())}
+          submitLabel="Save"
+          onCancel={hasConflict ? onDone : onCancel}
+          extraActions={[
             ...(base.data
-              ? [{ label: "Look at the changes", icon: GitCompareArrows, action: async () => setNext(typed()) }]
+              ? [
+                  {
+                    label: "Look at the changes",
+                    icon: GitCompareArrows,
+                    action: async () => setPreview(currentData()),
+                  },
+                ]
               : []),
             {
               label: json === null ? "Edit as JSON" : "Edit as a list",
@@ -108,32 +116,34 @@ export function Editor({ kv, name, found, rotate, done, cancel }: Props): JSX.El
           ]}
         >
           {json === null ? (
-            rows.map((row, place) => (
-              <Entry
-                key={place}
+            rows.map((row, index) => (
+              <EditorRowFields
+                key={index}
                 row={row}
-                first={!found.data && place === 0}
+                autofocus={!secret.data && index === 0}
                 visible={visible}
-                change={(to) => change(place, to)}
-                remove={() => setRows(rows.length > 1 ? rows.filter((_, number) => number !== place) : [EMPTY])}
-                generate={() => setGenerating(place)}
+                onChange={(patch) => updateRow(index, patch)}
+                onRemove={() =>
+                  setRows(rows.length > 1 ? rows.filter((_, position) => position !== index) : [EMPTY_ROW])
+                }
+                onGenerate={() => setGeneratorRowIndex(index)}
               />
             ))
           ) : (
-            <Field label="JSON" multiline size={14} value={json} onText={setJson} />
+            <Field label="JSON" multiline size={14} value={json} onValueChange={setJson} />
           )}
-          {found.unseen && !found.may.create ? (
+          {secret.writeOnly && !secret.may.create ? (
             <p class="quiet">This replaces all values that the secret has now.</p>
-          ) : found.unseen && found.may.replace ? (
-            <Check
+          ) : secret.writeOnly && secret.may.replace ? (
+            <Checkbox
               label="Replace the secret that has this name, if there is one"
               checked={replace}
               onChange={setReplace}
             />
-          ) : found.unseen ? (
+          ) : secret.writeOnly ? (
             <p class="quiet">You may not replace a secret. If there is one with this name, take another name.</p>
           ) : null}
-          {found.data && json === null ? (
+          {secret.data && json === null ? (
             <Button
               label={visible ? "Hide values" : "Show values"}
               icon={visible ? EyeOff : Eye}
@@ -144,12 +154,12 @@ export function Editor({ kv, name, found, rotate, done, cancel }: Props): JSX.El
         </Form>
       </div>
       {row ? (
-        <Generator
+        <PasswordGeneratorDialog
           name={row.key}
-          close={() => setGenerating(-1)}
-          use={(text) => {
-            change(generating, { text, json: false, stored: false });
-            setGenerating(-1);
+          onClose={() => setGeneratorRowIndex(-1)}
+          onAccept={(text) => {
+            updateRow(generatorRowIndex, { text, json: false, stored: false });
+            setGeneratorRowIndex(-1);
           }}
         />
       ) : null}

@@ -1,41 +1,44 @@
-// The secrets that a person has marked with a star. They are only in this browser, by their paths, which are also in its
-// history. Others who log in here do not see them.
+// The user's favourite secrets. Only paths are stored, in localStorage and separately for each user. The browser's
+// history already contains those paths.
 
-import { person } from "../login/same-person";
+import { fetchUserKey } from "../login/user-key";
 import { session } from "../session";
 
-const KEY = "caveau-favourites";
+const KEY_PREFIX = "caveau-favourites";
 
-let owner = { token: "", place: Promise.resolve("") };
+let cached = { token: "", key: Promise.resolve("") };
 
-/** Where the favourites of who is logged in are; empty if the server does not say who that is. */
-function place(): Promise<string> {
+/** Return the localStorage key for the current user, or "" if the user cannot be identified. */
+function storageKey(): Promise<string> {
   const { token } = session;
-  if (owner.token !== token) owner = { token, place: person().then((who) => who && `${KEY} ${who}`) };
-  return owner.place;
+  if (cached.token !== token)
+    cached = { token, key: fetchUserKey().then((userKey) => userKey && `${KEY_PREFIX} ${userKey}`) };
+  return cached.key;
 }
 
-const read = (key: string): string[] => JSON.parse(localStorage.getItem(key) ?? "[]") as string[];
+const readPaths = (key: string): string[] => JSON.parse(localStorage.getItem(key) ?? "[]") as string[];
 
-/** Their paths begin with those of their mounts. Null if this person can have none. */
-export async function favourites(): Promise<string[] | null> {
-  const key = await place();
-  return key ? read(key) : null;
+/** Return the favourites' paths, including their mounts. Null if the user cannot be identified. */
+export async function listFavourites(): Promise<string[] | null> {
+  const key = await storageKey();
+  return key ? readPaths(key) : null;
 }
 
-async function change(edit: (paths: string[]) => string[]): Promise<void> {
-  const key = await place();
+async function updateFavourites(edit: (paths: string[]) => string[]): Promise<void> {
+  const key = await storageKey();
   if (!key) return;
-  const paths = [...new Set(edit(read(key)))];
+  const paths = [...new Set(edit(readPaths(key)))];
   if (paths.length) localStorage.setItem(key, JSON.stringify(paths));
   else localStorage.removeItem(key);
 }
 
-export const setFavourite = (path: string, isOne: boolean): Promise<void> =>
-  change((paths) => [...paths.filter((each) => each !== path), ...(isOne ? [path] : [])]);
+export const setFavourite = (path: string, isFavourite: boolean): Promise<void> =>
+  updateFavourites((paths) => [...paths.filter((favourite) => favourite !== path), ...(isFavourite ? [path] : [])]);
 
-/** A secret or a folder has another path now. Both have no slash at the end. */
-export const follow = (from: string, to: string): Promise<void> =>
-  change((paths) =>
-    paths.map((each) => (each === from || each.startsWith(`${from}/`) ? to + each.slice(from.length) : each)),
+/** Update the favourites after a secret or folder was moved. Neither path has a trailing slash. */
+export const moveFavourites = (from: string, to: string): Promise<void> =>
+  updateFavourites((paths) =>
+    paths.map((favourite) =>
+      favourite === from || favourite.startsWith(`${from}/`) ? to + favourite.slice(from.length) : favourite,
+    ),
   );

@@ -1,218 +1,228 @@
 import { ChevronRight, Folder as FolderIcon, ListChecks, Trash2, X } from "lucide-preact";
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { permissions } from "../may";
-import { Badge } from "../parts/badge";
-import { Button } from "../parts/button";
-import { Crumbs } from "../parts/crumbs";
-import { Item } from "../parts/item";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { LongList } from "../parts/long-list";
-import { More } from "../parts/more";
-import { AllowHere } from "../people/allow-here";
-import { link } from "../place";
-import { AddSecret, NoSecret, UNLISTED } from "./add-secret";
-import { CopySecret } from "./copy-secret";
-import { DeleteSeveral } from "./delete-several";
-import { useFacts } from "./facts";
-import type { Kv } from "./kv";
-import { Move } from "./move";
-import { inside } from "./reach";
-import { Search } from "./search";
-import { SecretName } from "./secret-name";
+import { fetchCapabilities } from "../capabilities";
+import { Badge } from "../components/badge";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { Button } from "../components/button";
+import { Collapsible } from "../components/collapsible";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { VirtualList } from "../components/virtual-list";
+import { GrantAccessButton } from "../identity/grant-access";
+import { routeHref } from "../router";
+import { listFolder } from "./accessible-paths";
+import { AddSecretButton, CANNOT_LIST_MESSAGE, NoSecrets } from "./add-secret";
+import { CopySecretButton } from "./copy-secret";
+import { DeleteSelectedButton } from "./delete-selected";
+import type { KvMount } from "./kv";
+import { MoveButton } from "./move";
+import { SecretSearch } from "./search";
+import { SecretNameForm } from "./secret-name";
+import { useSecretSummaries } from "./secret-summaries";
 
 interface Props {
-  kv: Kv;
+  kv: KvMount;
   folder: string;
-  /** The secret in it that is open. */
+  /** The path of the open secret, relative to the mount. */
   current: string;
-  /** Changes when a secret was written or deleted. */
-  round: number;
-  changed: () => void;
+  /** Change it to reload the listing. */
+  reloadCount: number;
+  onChanged: () => void;
 }
 
-/** The folders that contain a folder. */
-function above(kv: Kv, folder: string): [string, string][] {
+/** Return the breadcrumb links to a folder's ancestors. */
+function folderBreadcrumbs(kv: KvMount, folder: string): [string, string][] {
   const folders = folder.split("/").slice(0, -2);
   return [
     ["#/secrets", "Secrets"],
-    ...(folder ? [[link("secrets", kv.path), kv.path.slice(0, -1)] as [string, string]] : []),
-    ...folders.map((each, depth): [string, string] => [
-      link("secrets", `${kv.path}${folders.slice(0, depth + 1).join("/")}/`),
-      each,
+    ...(folder ? [[routeHref("secrets", kv.path), kv.path.slice(0, -1)] as [string, string]] : []),
+    ...folders.map((name, depth): [string, string] => [
+      routeHref("secrets", `${kv.path}${folders.slice(0, depth + 1).join("/")}/`),
+      name,
     ]),
   ];
 }
 
-/** What is in a folder, with a search. */
-export function Folder({ kv, folder, current, round, changed }: Props): JSX.Element {
-  const found = useLoaded(() => inside(kv, folder), [round]);
-  const names = found.value?.names;
-  const may = useLoaded(async () => {
+/** Renders a folder's listing, with search and the actions on the folder. */
+export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Props): JSX.Element {
+  const query = useQuery(() => listFolder(kv, folder), [reloadCount]);
+  const names = query.value?.names;
+  const may = useQuery(async () => {
     const [deleted, restore, metadata, data] = [
-      kv.full("deleted", ""),
-      kv.full("restore", `${folder}x`),
-      kv.full("metadata", `${folder}x`),
-      kv.full("data", `${folder}x`),
+      kv.apiPath("deleted", ""),
+      kv.apiPath("restore", `${folder}x`),
+      kv.apiPath("metadata", `${folder}x`),
+      kv.apiPath("data", `${folder}x`),
     ];
-    const can = await permissions(deleted, restore, metadata, data);
+    const can = await fetchCapabilities(deleted, restore, metadata, data);
     return {
-      forget: can(metadata, "delete"),
+      deleteMetadata: can(metadata, "delete"),
       restoreAny: can(restore, "update") && can(data, "create"),
       remove: can(metadata, "delete") || can(data, "delete"),
-      restore: !folder && kv.keptFor > 0 && can(deleted, "list"),
+      restore: !folder && kv.retentionSeconds > 0 && can(deleted, "list"),
       create: can(data, "create"),
       read: can(data, "read"),
     };
   }, []).value;
-  const [chosen, setChosen] = useState<string[] | null>(null);
+  const [selected, setSelected] = useState<string[] | null>(null);
   const title = (folder || kv.path).split("/").at(-2) ?? "";
   return (
     <>
-      <Crumbs to={above(kv, folder)} />
+      <Breadcrumbs links={folderBreadcrumbs(kv, folder)} />
       <header class="pane-head">
         <h1>{title}</h1>
-        {folder && names?.length && !found.value?.refused && may?.read ? (
-          <Move path={kv.path + folder} mayRemove={may.forget} mayCreate={may.create} changed={changed} />
+        {folder && names?.length && !query.value?.listError && may?.read ? (
+          <MoveButton
+            path={kv.path + folder}
+            mayRemove={may.deleteMetadata}
+            mayCreate={may.create}
+            onChanged={onChanged}
+          />
         ) : null}
-        <AllowHere kv={kv} path={folder} />
+        <GrantAccessButton kv={kv} path={folder} />
         {may?.restore ? (
           <a
             class="button bare icon-only"
-            href={link("deleted", kv.path)}
+            href={routeHref("deleted", kv.path)}
             aria-label="Deleted secrets"
             title="Deleted secrets"
           >
             <Trash2 />
           </a>
         ) : null}
-        {names?.some(isSecret) && may?.remove ? (
+        {names?.some(isSecretName) && may?.remove ? (
           <Button
-            label={chosen ? "Stop choosing" : "Choose several"}
-            icon={chosen ? X : ListChecks}
+            label={selected ? "Stop choosing" : "Choose several"}
+            icon={selected ? X : ListChecks}
             iconOnly
             kind="bare"
-            onClick={() => setChosen(chosen ? null : [])}
+            onClick={() => setSelected(selected ? null : [])}
           />
         ) : null}
-        {names?.length || found.value?.refused ? <AddSecret kvs={[kv]} folder={folder} /> : null}
+        {names?.length || query.value?.listError ? <AddSecretButton kvs={[kv]} folder={folder} /> : null}
       </header>
-      <Loaded of={found}>
-        {({ names, refused }) =>
+      <QueryResult query={query}>
+        {({ names, listError }) =>
           names.length ? (
-            <Search
+            <SecretSearch
               folder={kv.path + folder}
-              known={names.filter((name) => !name.endsWith("/")).map((name) => kv.path + folder + name)}
+              knownPaths={names.filter((name) => !name.endsWith("/")).map((name) => kv.path + folder + name)}
             >
-              {chosen ? (
-                <DeleteSeveral
+              {selected ? (
+                <DeleteSelectedButton
                   kv={kv}
-                  names={chosen.map((name) => folder + name)}
-                  mayForget={may?.forget ?? false}
+                  names={selected.map((name) => folder + name)}
+                  mayDeleteMetadata={may?.deleteMetadata ?? false}
                   mayRestore={may?.restoreAny ?? false}
-                  changed={() => {
-                    setChosen(null);
-                    changed();
+                  onChanged={() => {
+                    setSelected(null);
+                    onChanged();
                   }}
                 />
               ) : null}
-              <Names
+              <FolderEntries
                 kv={kv}
                 folder={folder}
                 names={names}
                 current={current}
-                chosen={chosen}
-                choose={(name, isChosen) =>
-                  setChosen((all) => [...(all ?? []).filter((each) => each !== name), ...(isChosen ? [name] : [])])
+                selected={selected}
+                onSelect={(name, isSelected) =>
+                  setSelected((previous) => [
+                    ...(previous ?? []).filter((other) => other !== name),
+                    ...(isSelected ? [name] : []),
+                  ])
                 }
               />
-              {refused ? (
-                <More label="Open another one by its name">
-                  <SecretName places={[{ kv, folder }]} submit="Open" />
-                </More>
+              {listError ? (
+                <Collapsible label="Open another one by its name">
+                  <SecretNameForm locations={[{ kv, folder }]} submitLabel="Open" />
+                </Collapsible>
               ) : null}
-            </Search>
-          ) : refused && may ? (
+            </SecretSearch>
+          ) : listError && may ? (
             <>
               <p>
                 {may.read
                   ? "You may open the secrets here, but not see a list of them. Type the name of one."
                   : may.create
                     ? "You may store secrets here, but not see them. Type the name of a new one."
-                    : UNLISTED}
+                    : CANNOT_LIST_MESSAGE}
               </p>
-              <SecretName places={[{ kv, folder }]} submit="Open" />
+              <SecretNameForm locations={[{ kv, folder }]} submitLabel="Open" />
             </>
-          ) : refused ? null : (
-            <NoSecret kvs={[kv]} folder={folder} writing={current !== folder} />
+          ) : listError ? null : (
+            <NoSecrets kvs={[kv]} folder={folder} isCreating={current !== folder} />
           )
         }
-      </Loaded>
+      </QueryResult>
     </>
   );
 }
 
 const { compare } = new Intl.Collator(undefined, { numeric: true });
 
-const isSecret = (name: string): boolean => !name.endsWith("/");
+const isSecretName = (name: string): boolean => !name.endsWith("/");
 
-/** Folders first; capital letters do not matter. */
-const forPeople = (one: string, other: string): number =>
-  Number(other.endsWith("/")) - Number(one.endsWith("/")) || compare(one, other);
+/** Order folders before secrets, and then by locale with numbers in numeric order. */
+const compareFoldersFirst = (a: string, b: string): number =>
+  Number(b.endsWith("/")) - Number(a.endsWith("/")) || compare(a, b);
 
-interface NamesProps extends Omit<Props, "round" | "changed"> {
+interface FolderEntriesProps extends Omit<Props, "reloadCount" | "onChanged"> {
   names: string[];
-  /** Those that were chosen; null while nobody chooses. */
-  chosen: string[] | null;
-  choose: (name: string, isChosen: boolean) => void;
+  /** The selected names, or null outside selection mode. */
+  selected: string[] | null;
+  onSelect: (name: string, isSelected: boolean) => void;
 }
 
-/** For how many secrets the page asks whether the token may read them. */
-const MOST_ASKED = 200;
+/** Read capability is checked for this many secrets. The rest are assumed to be readable. */
+const MAX_CAPABILITY_CHECKS = 200;
 
-function Names({ kv, folder, names, current, chosen, choose }: NamesProps): JSX.Element {
-  const readable = useLoaded(async () => {
-    const path = (name: string): string => kv.full("data", folder + name);
-    const asked = new Set(names.filter(isSecret).slice(0, MOST_ASKED));
-    const may = await permissions(...[...asked].map(path));
-    return { has: (name: string) => !asked.has(name) || may(path(name), "read") };
+/** Renders a folder's entries as a virtual list, with a copy button or a selection checkbox for each secret. */
+function FolderEntries({ kv, folder, names, current, selected, onSelect }: FolderEntriesProps): JSX.Element {
+  const readable = useQuery(async () => {
+    const path = (name: string): string => kv.apiPath("data", folder + name);
+    const checked = new Set(names.filter(isSecretName).slice(0, MAX_CAPABILITY_CHECKS));
+    const may = await fetchCapabilities(...[...checked].map(path));
+    return { has: (name: string) => !checked.has(name) || may(path(name), "read") };
   }, [names]).value;
-  const [facts, load] = useFacts(kv, folder, names);
-  const sorted = useMemo(() => [...names].sort(forPeople), [names]);
+  const [summaryOf, loadSummaries] = useSecretSummaries(kv, folder, names);
+  const sorted = useMemo(() => [...names].sort(compareFoldersFirst), [names]);
   return (
-    <LongList
+    <VirtualList
       label="Secrets"
       items={sorted}
-      start={sorted.indexOf(current.slice(folder.length))}
-      shown={(first, last) => load(sorted.slice(first, last))}
+      initialIndex={sorted.indexOf(current.slice(folder.length))}
+      onRangeRendered={(first, last) => loadSummaries(sorted.slice(first, last))}
     >
       {(name, attributes) => {
-        const isFolder = !isSecret(name);
-        const about = facts(name);
+        const isFolder = !isSecretName(name);
+        const summary = summaryOf(name);
         return (
-          <Item
+          <ListItem
             {...attributes}
             icon={isFolder ? FolderIcon : undefined}
             name={isFolder ? name.slice(0, -1) : name}
-            facts={isFolder ? "Folder" : about.text}
-            to={link("secrets", kv.path + folder + name)}
+            subtitle={isFolder ? "Folder" : summary.text}
+            href={routeHref("secrets", kv.path + folder + name)}
             current={folder + name === current}
           >
             {isFolder ? <ChevronRight /> : null}
-            {about.gone ? <Badge>deleted</Badge> : null}
-            {isFolder ? null : chosen ? (
+            {summary.deleted ? <Badge>deleted</Badge> : null}
+            {isFolder ? null : selected ? (
               <input
                 type="checkbox"
                 aria-label={`Choose ${name}`}
-                checked={chosen.includes(name)}
-                onChange={(event) => choose(name, event.currentTarget.checked)}
+                checked={selected.includes(name)}
+                onChange={(event) => onSelect(name, event.currentTarget.checked)}
               />
-            ) : !about.gone && readable?.has(name) ? (
-              <CopySecret kv={kv} name={folder + name} />
+            ) : !summary.deleted && readable?.has(name) ? (
+              <CopySecretButton kv={kv} name={folder + name} />
             ) : null}
-          </Item>
+          </ListItem>
         );
       }}
-    </LongList>
+    </VirtualList>
   );
 }

@@ -1,39 +1,39 @@
-// Mounts of the KV engine, with or without versions.
+// Mounts of the KV secrets engine, version 1 or 2.
 
-import { encoded } from "../api";
-import { type Mount, mounts } from "../engines/mounts";
+import { encodePath } from "../api";
+import { listMounts, type Mount } from "../engines/mounts";
 
-/** ``path`` ends in a slash. */
-export class Kv {
+/** Builds the API paths of a KV mount. `path` ends in a slash. */
+export class KvMount {
   constructor(
     readonly path: string,
     readonly versioned: boolean,
-    /** For how many seconds a secret can be restored after it was deleted. */
-    readonly keptFor = 0,
+    /** How long a deleted secret stays restorable. */
+    readonly retentionSeconds = 0,
   ) {}
 
-  /** The path of a request, as in policies. ``kind`` is data, metadata and so on. */
-  full(kind: string, name: string): string {
+  /** Return a secret's path as policies see it. `kind` is the KV v2 prefix, such as data; KV v1 ignores it. */
+  apiPath(kind: string, name: string): string {
     return this.path + (this.versioned ? `${kind}/` : "") + name;
   }
 
-  at(kind: string, name: string): string {
-    return encoded(this.full(kind, name));
+  encodedApiPath(kind: string, name: string): string {
+    return encodePath(this.apiPath(kind, name));
   }
 
-  /** The command line that reads a secret. */
-  command(name: string): string {
-    const [mount, secret] = [this.path.slice(0, -1), name].map((each) =>
-      /^[\w./-]+$/.test(each) ? each : `'${each.replaceAll("'", "'\\''")}'`,
+  /** Return the shell command that reads a secret. */
+  cliCommand(name: string): string {
+    const [mount, secret] = [this.path.slice(0, -1), name].map((argument) =>
+      /^[\w./-]+$/.test(argument) ? argument : `'${argument.replaceAll("'", "'\\''")}'`,
     );
     return `caveau kv get -mount=${mount} ${secret}`;
   }
 }
 
-const versioned = ({ options }: Pick<Mount, "options">): boolean => options?.version === "2";
+const isKvV2 = ({ options }: Pick<Mount, "options">): boolean => options?.version === "2";
 
-export const toKv = (mount: Pick<Mount, "path" | "options" | "keep_deleted_for">): Kv =>
-  new Kv(mount.path, versioned(mount), versioned(mount) ? mount.keep_deleted_for : 0);
+export const toKvMount = (mount: Pick<Mount, "path" | "options" | "keep_deleted_for">): KvMount =>
+  new KvMount(mount.path, isKvV2(mount), isKvV2(mount) ? mount.keep_deleted_for : 0);
 
-export const kvMounts = async (): Promise<Mount[]> =>
-  (await mounts("secret")).filter(({ type }) => type === "kv" || type === "generic");
+export const listKvMounts = async (): Promise<Mount[]> =>
+  (await listMounts("secret")).filter(({ type }) => type === "kv" || type === "generic");

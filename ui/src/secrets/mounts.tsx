@@ -1,55 +1,56 @@
 import { ChevronRight, FileInput, Vault } from "lucide-preact";
 import type { JSX } from "preact";
-import { Item } from "../parts/item";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Title } from "../parts/title";
-import { link } from "../place";
-import { NewSecret } from "./add-secret";
-import { kvMounts, toKv } from "./kv";
-import { NoMount } from "./no-mount";
-import { writable } from "./reach";
-import { Search } from "./search";
+import { ListItem } from "../components/list-item";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { routeHref } from "../router";
+import { findWritableLocations } from "./accessible-paths";
+import { NewSecretButton } from "./add-secret";
+import { listKvMounts, toKvMount } from "./kv";
+import { NoKvMount } from "./no-mount";
+import { SecretSearch } from "./search";
 
-/** All KV mounts. */
-export function Mounts(): JSX.Element {
-  const mounts = useLoaded(kvMounts, []);
-  const places = useLoaded(() => writable((mounts.value ?? []).map(toKv)), [mounts.value]).value;
+/** Lists the KV mounts, with a search across all of them. */
+export function KvMountsPage(): JSX.Element {
+  const mounts = useQuery(listKvMounts, []);
+  const locations = useQuery(() => findWritableLocations((mounts.value ?? []).map(toKvMount)), [mounts.value]).value;
   return (
     <>
-      <Title text="Secrets">
-        {places?.length ? (
+      <PageTitle text="Secrets">
+        {locations?.length ? (
           <>
-            <a class="button" href={link("import")}>
+            <a class="button" href={routeHref("import")}>
               <FileInput />
               Import
             </a>
-            <NewSecret places={places} main />
+            <NewSecretButton locations={locations} primary />
           </>
         ) : null}
-      </Title>
-      <Loaded of={mounts}>
-        {(found) =>
-          found.length ? (
-            <Search>
+      </PageTitle>
+      <QueryResult query={mounts}>
+        {(kvMounts) =>
+          kvMounts.length ? (
+            <SecretSearch>
               <ul class="list">
-                {found.map((each) => (
-                  <Item
-                    key={each.path}
+                {kvMounts.map((mount) => (
+                  <ListItem
+                    key={mount.path}
                     icon={Vault}
-                    name={each.path.slice(0, -1)}
-                    facts={each.description}
-                    to={link("secrets", each.path)}
+                    name={mount.path.slice(0, -1)}
+                    subtitle={mount.description}
+                    href={routeHref("secrets", mount.path)}
                   >
                     <ChevronRight />
-                  </Item>
+                  </ListItem>
                 ))}
               </ul>
-            </Search>
+            </SecretSearch>
           ) : (
-            <NoMount />
+            <NoKvMount />
           )
         }
-      </Loaded>
+      </QueryResult>
     </>
   );
 }

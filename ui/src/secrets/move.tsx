@@ -1,94 +1,102 @@
 import { CopyPlus, FolderInput } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { ask } from "../api";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { useLoaded } from "../parts/loaded";
-import { Opener } from "../parts/opener";
-import { say } from "../parts/toast";
-import { go } from "../place";
-import { follow } from "./favourites";
-import { kvMounts, toKv } from "./kv";
-import { named, writable } from "./reach";
+import { apiRequest } from "../api";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { useQuery } from "../components/use-query";
+import { showToast } from "../components/toast";
+import { navigate } from "../router";
+import { findWritableLocations, formatLocation } from "./accessible-paths";
+import { moveFavourites } from "./favourites";
+import { listKvMounts, toKvMount } from "./kv";
 
 interface Props {
-  /** Of a secret, or of a folder, which ends in a slash. It begins with the path of the mount. */
+  /** The path of a secret or folder, including its mount. A folder's ends in a slash. */
   path: string;
-  /** Whether the token may take it away from here. If not, it can still be copied. */
+  /** Whether the token may delete the source. If not, only copying is offered. */
   mayRemove: boolean;
-  /** Whether the token may create others beside it. */
+  /** Whether the token may create secrets in the same folder. */
   mayCreate: boolean;
-  /** Called when the folder has changed. */
-  changed: () => void;
+  /** Called after a move or copy. */
+  onChanged: () => void;
 }
 
-/** A button that moves, renames or copies a secret or a folder, if there is a place for that. */
-export function Move({ path, mayRemove, mayCreate, changed }: Props): JSX.Element | null {
-  const old = path.replace(/\/$/, "");
-  const name = old.split("/").pop() ?? "";
-  const suggested = useLoaded(async () => {
-    const [place] = mayCreate ? [] : await writable((await kvMounts()).map(toKv));
-    return mayCreate ? old : place && `${named(place)}/${name}`;
+/** Renders a button that moves, renames or copies a secret or folder, if the token has a writable destination. */
+export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JSX.Element | null {
+  const sourcePath = path.replace(/\/$/, "");
+  const name = sourcePath.split("/").pop() ?? "";
+  const suggested = useQuery(async () => {
+    const [location] = mayCreate ? [] : await findWritableLocations((await listKvMounts()).map(toKvMount));
+    return mayCreate ? sourcePath : location && `${formatLocation(location)}/${name}`;
   }, [mayCreate]).value;
   if (!suggested) return null;
-  const what = !mayRemove ? "Copy" : mayCreate ? "Move, rename or copy" : "Move or copy";
+  const actionLabel = !mayRemove ? "Copy" : mayCreate ? "Move, rename or copy" : "Move or copy";
   return (
-    <Opener label={`${what} ${name}`} heading={what} icon={mayRemove ? FolderInput : CopyPlus} iconOnly>
-      {(close) => <NewPath path={path} suggested={suggested} mayMove={mayRemove} changed={changed} close={close} />}
-    </Opener>
+    <DialogButton
+      label={`${actionLabel} ${name}`}
+      heading={actionLabel}
+      icon={mayRemove ? FolderInput : CopyPlus}
+      iconOnly
+    >
+      {(close) => (
+        <MoveForm path={path} suggested={suggested} mayMove={mayRemove} onChanged={onChanged} onClose={close} />
+      )}
+    </DialogButton>
   );
 }
 
-interface NewPathProps extends Pick<Props, "path" | "changed"> {
+interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
   suggested: string;
   mayMove: boolean;
-  close: () => void;
+  onClose: () => void;
 }
 
-function NewPath({ path, suggested, mayMove, changed, close }: NewPathProps): JSX.Element {
+/** Asks for the destination, moves or copies the secret or folder, and navigates there. A move can be undone. */
+function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProps): JSX.Element {
   const isFolder = path.endsWith("/");
-  const old = path.replace(/\/$/, "");
-  const [typed, setTyped] = useState(suggested);
-  /** With a slash at the end, a secret keeps its name in the new folder. */
+  const sourcePath = path.replace(/\/$/, "");
+  const [input, setInput] = useState(suggested);
+  /** Return the destination path. A secret keeps its name if the input ends in a slash. */
   const to = (): string => {
-    const wanted = typed.trim().replace(/^\/+/, "");
-    return isFolder ? wanted.replace(/\/+$/, "") : wanted.replace(/\/$/, `/${old.split("/").pop()}`);
+    const trimmed = input.trim().replace(/^\/+/, "");
+    return isFolder ? trimmed.replace(/\/+$/, "") : trimmed.replace(/\/$/, `/${sourcePath.split("/").pop()}`);
   };
-  const arrive = (place: string): void => {
-    close();
-    go("secrets", isFolder ? `${place}/` : place);
-    changed();
+  const openDestination = (destination: string): void => {
+    onClose();
+    navigate("secrets", isFolder ? `${destination}/` : destination);
+    onChanged();
   };
   const move = async (from: string, to: string): Promise<string[]> => {
-    const { warnings } = await ask("POST", "sys/move", { from, to });
-    await follow(from, to);
-    arrive(to);
+    const { warnings } = await apiRequest("POST", "sys/move", { from, to });
+    await moveFavourites(from, to);
+    openDestination(to);
     return warnings;
   };
   const copy = async (): Promise<void> => {
-    const { warnings } = await ask("POST", "sys/copy", { from: old, to: to() });
-    say([`Copied to ${to()}.`, ...warnings].join(" "));
-    arrive(to());
+    const { warnings } = await apiRequest("POST", "sys/copy", { from: sourcePath, to: to() });
+    showToast([`Copied to ${to()}.`, ...warnings].join(" "));
+    openDestination(to());
   };
-  const moveIt = async (): Promise<void> => {
-    const now = to();
-    const warnings = await move(old, now);
-    say([`Moved to ${now}.`, ...warnings].join(" "), () => move(now, old));
+  const moveWithUndo = async (): Promise<void> => {
+    const destination = to();
+    const warnings = await move(sourcePath, destination);
+    showToast([`Moved to ${destination}.`, ...warnings].join(" "), () => move(destination, sourcePath));
   };
   return (
     <Form
-      submit={mayMove ? "Move" : "Copy"}
-      action={mayMove ? moveIt : copy}
-      cancel={close}
-      more={mayMove ? [{ label: "Copy instead", icon: CopyPlus, action: copy }] : []}
+      submitLabel={mayMove ? "Move" : "Copy"}
+      action={mayMove ? moveWithUndo : copy}
+      onCancel={onClose}
+      extraActions={mayMove ? [{ label: "Copy instead", icon: CopyPlus, action: copy }] : []}
     >
       <Field
         label="New path"
         required
         autofocus
-        value={typed}
-        onText={setTyped}
+        value={input}
+        onValueChange={setInput}
         hint="It begins with the name of a mount. All versions and notes come along."
       />
       {mayMove ? null : (

@@ -2,57 +2,57 @@ import { KeyRound } from "lucide-preact";
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { post } from "../api";
-import { settingsPath } from "../engines/mounts";
-import { ownRules, permissions, rightsChanged } from "../may";
-import { OtherNamespaces } from "../namespace-choice";
-import { Empty } from "../parts/empty";
-import { Form } from "../parts/form";
-import { useLoaded, useRefresh } from "../parts/loaded";
-import { go } from "../place";
+import { fetchAclRules, fetchCapabilities, notifyPermissionsChanged } from "../capabilities";
+import { EmptyState } from "../components/empty-state";
+import { Form } from "../components/form";
+import { usePolling, useQuery } from "../components/use-query";
+import { sysMountPath } from "../engines/mounts";
+import { OtherNamespaceButtons } from "../namespace-picker";
+import { navigate } from "../router";
 
-const SECONDS = 10;
+const POLL_INTERVAL_SECONDS = 10;
 
-/** Stands where there may be something, but not for this token. */
-export function NothingVisible(): JSX.Element {
-  const rules = useLoaded(ownRules, []);
-  const known = useRef("");
-  useRefresh(rules.reload, SECONDS); // most people wait here until somebody lets them see more
+/** Tells the user that they have no access here. Polls their ACL rules, and reloads all queries when those change. */
+export function NoAccess(): JSX.Element {
+  const rules = useQuery(fetchAclRules, []);
+  const previousRules = useRef("");
+  usePolling(rules.reload, POLL_INTERVAL_SECONDS); // users often wait here while an administrator grants access
   useEffect(() => {
-    const now = JSON.stringify(rules.value ?? []);
-    if (known.current && now !== known.current) rightsChanged();
-    known.current = rules.value ? now : "";
+    const currentRules = JSON.stringify(rules.value ?? []);
+    if (previousRules.current && currentRules !== previousRules.current) notifyPermissionsChanged();
+    previousRules.current = rules.value ? currentRules : "";
   }, [rules.value]);
   return (
-    <Empty
+    <EmptyState
       icon={KeyRound}
       title="There is nothing here that you may see"
       text="If you miss something, ask whoever manages this server. They can let you see it, on your page under People. Then it appears here."
     >
-      <OtherNamespaces />
-    </Empty>
+      <OtherNamespaceButtons />
+    </EmptyState>
   );
 }
 
-const FIRST = "secret/";
-const SETTINGS = settingsPath("secret", FIRST);
+const DEFAULT_MOUNT = "secret/";
+const DEFAULT_MOUNT_API_PATH = sysMountPath("secret", DEFAULT_MOUNT);
 
-/** Stands where the token may use no KV mount. A new server has none, and whoever manages it creates one here. */
-export function NoMount(): JSX.Element | null {
-  const may = useLoaded(() => permissions(SETTINGS), []).value;
+/** Renders the empty state without any accessible KV mount. Administrators get a button that enables one. */
+export function NoKvMount(): JSX.Element | null {
+  const may = useQuery(() => fetchCapabilities(DEFAULT_MOUNT_API_PATH), []).value;
   const create = async (): Promise<void> => {
-    await post(SETTINGS, { type: "kv", options: { version: "2" } });
-    go("secrets", FIRST);
+    await post(DEFAULT_MOUNT_API_PATH, { type: "kv", options: { version: "2" } });
+    navigate("secrets", DEFAULT_MOUNT);
   };
   if (!may) return null;
-  if (!may(SETTINGS, "update")) return <NothingVisible />;
+  if (!may(DEFAULT_MOUNT_API_PATH, "update")) return <NoAccess />;
   return (
-    <Empty
+    <EmptyState
       icon={KeyRound}
       title="There is no place for secrets yet"
       text="They are kept in an engine of the type kv, with their earlier versions."
     >
-      <Form submit="Create one" action={create} />
-      <OtherNamespaces />
-    </Empty>
+      <Form submitLabel="Create one" action={create} />
+      <OtherNamespaceButtons />
+    </EmptyState>
   );
 }

@@ -1,12 +1,12 @@
 import type { JSX } from "preact";
 import { get } from "../api";
-import { permissions } from "../may";
-import { Ends } from "../parts/ends";
-import { useLoaded } from "../parts/loaded";
-import { OnDemand } from "../parts/on-demand";
+import { fetchCapabilities } from "../capabilities";
+import { OnDemandTable } from "../components/on-demand-table";
+import { useQuery } from "../components/use-query";
+import { RelativeTime } from "../components/relative-time";
 
-const READERS = "sys/internal/audit/readers";
-const WHO_CAN = "sys/internal/acl/who-can";
+const READERS_PATH = "sys/internal/audit/readers";
+const WHO_CAN_PATH = "sys/internal/acl/who-can";
 
 interface Reader {
   time: string;
@@ -14,45 +14,45 @@ interface Reader {
   address: string;
 }
 
-/** An entity, a role or user of a login method, or a token. ``kind`` says which. */
+/** An entity, an auth method's role or user, or a token, as `kind` specifies. */
 interface Holder {
   kind: string;
   name: string;
   policies: string[];
 }
 
-/** Who may read a secret, and who has read it last. */
-export function Readers({ path }: { path: string }): JSX.Element | null {
-  const may = useLoaded(() => permissions(READERS, WHO_CAN), []).value;
-  const ask = <T,>(at: string): Promise<T> => get<T>(`${at}?${new URLSearchParams({ path })}`);
+/** Lists on demand who can read a secret according to the policies, and who has read it according to the audit log. */
+export function SecretReaders({ path }: { path: string }): JSX.Element | null {
+  const may = useQuery(() => fetchCapabilities(READERS_PATH, WHO_CAN_PATH), []).value;
+  const fetchForSecret = <T,>(endpoint: string): Promise<T> => get<T>(`${endpoint}?${new URLSearchParams({ path })}`);
   return (
     <>
-      {may?.(WHO_CAN, "read", "sudo") ? (
-        <OnDemand
+      {may?.(WHO_CAN_PATH, "read", "sudo") ? (
+        <OnDemandTable
           title="Who can read this?"
-          submit="Look at the policies"
-          head={["Who", "What", "Policies and grants"]}
-          empty="Nobody but root tokens."
+          submitLabel="Look at the policies"
+          headers={["Who", "What", "Policies and grants"]}
+          emptyText="Nobody but root tokens."
           load={async () =>
-            (await ask<{ holders: Holder[] }>(WHO_CAN)).holders.map((each) => [
-              each.kind === "token" ? <code>{each.name}</code> : each.name,
-              each.kind,
-              each.policies.join(", "),
+            (await fetchForSecret<{ holders: Holder[] }>(WHO_CAN_PATH)).holders.map((holder) => [
+              holder.kind === "token" ? <code>{holder.name}</code> : holder.name,
+              holder.kind,
+              holder.policies.join(", "),
             ])
           }
         />
       ) : null}
-      {may?.(READERS, "read", "sudo") ? (
-        <OnDemand
+      {may?.(READERS_PATH, "read", "sudo") ? (
+        <OnDemandTable
           title="Who has read this?"
-          submit="Search the audit log"
-          head={["Who", "Last read", "From"]}
-          empty="The audit log shows nobody."
+          submitLabel="Search the audit log"
+          headers={["Who", "Last read", "From"]}
+          emptyText="The audit log shows nobody."
           load={async () =>
-            (await ask<{ readers: Reader[] }>(READERS)).readers.map((each) => [
-              each.identity,
-              <Ends at={each.time} />,
-              each.address,
+            (await fetchForSecret<{ readers: Reader[] }>(READERS_PATH)).readers.map((reader) => [
+              reader.identity,
+              <RelativeTime time={reader.time} />,
+              reader.address,
             ])
           }
         />

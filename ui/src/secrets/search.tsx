@@ -1,50 +1,59 @@
 import { Search as SearchIcon } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { Item } from "../parts/item";
-import { useLoaded } from "../parts/loaded";
-import { LongList } from "../parts/long-list";
-import { Problem } from "../parts/problem";
-import { go, link } from "../place";
-import { find, type Found, hasAll, isFound, MOST, namedFirst } from "./find";
+import { ErrorMessage } from "../components/error-message";
+import { ListItem } from "../components/list-item";
+import { useQuery } from "../components/use-query";
+import { VirtualList } from "../components/virtual-list";
+import { navigate, routeHref } from "../router";
+import {
+  canReuseResults,
+  exactMatchesFirst,
+  matchesAllWords,
+  MAX_SEARCH_RESULTS,
+  type SearchHit,
+  searchSecrets,
+} from "./search-api";
 
 interface Props {
-  /** Begins with the path of its mount. Without one, all mounts are searched. */
+  /** The folder to search, including its mount. Defaults to all mounts. */
   folder?: string;
-  /** Paths of secrets that are known already, so that they are found at once. */
-  known?: string[];
+  /** Paths that are already loaded, which are matched without waiting for the server. */
+  knownPaths?: string[];
   placeholder?: string;
-  /** What is shown while nobody searches. */
+  /** Shown while the search field is empty. */
   children: ComponentChildren;
 }
 
-const isField = (target: EventTarget | null): boolean =>
+const isFormField = (target: EventTarget | null): boolean =>
   target instanceof Element && target.matches("input, textarea, select");
 
-/** Searches all secrets below a folder. The key / leads to it, Enter opens the first one, and the arrow keys lead to all. */
-export function Search({ folder = "", known = [], placeholder = "Search", children }: Props): JSX.Element {
+/**
+ * Renders a search field and its results. The / key focuses it, Enter opens the first hit, and Down moves to the list.
+ */
+export function SecretSearch({ folder = "", knownPaths = [], placeholder = "Search", children }: Props): JSX.Element {
   const [text, setText] = useState("");
-  /** Whether to open the first secret as soon as one is found. */
-  const [opening, setOpening] = useState(false);
-  const field = useRef<HTMLInputElement>(null);
+  /** Set if Enter was pressed before any results arrived. */
+  const [openFirstHit, setOpenFirstHit] = useState(false);
+  const inputRef = useRef<HTMLInputElement>(null);
   useEffect(() => {
-    const pressed = (event: KeyboardEvent): void => {
-      if (event.key !== "/" || event.ctrlKey || event.metaKey || isField(event.target)) return;
+    const handleShortcut = (event: KeyboardEvent): void => {
+      if (event.key !== "/" || event.ctrlKey || event.metaKey || isFormField(event.target)) return;
       event.preventDefault();
-      field.current?.focus();
+      inputRef.current?.focus();
     };
-    addEventListener("keydown", pressed);
-    return () => removeEventListener("keydown", pressed);
+    addEventListener("keydown", handleShortcut);
+    return () => removeEventListener("keydown", handleShortcut);
   }, []);
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  const leave = (event: JSX.TargetedKeyboardEvent<HTMLInputElement>): void => {
+  const handleKeyDown = (event: JSX.TargetedKeyboardEvent<HTMLInputElement>): void => {
     if (event.key === "Escape") setText("");
     if (event.key !== "ArrowDown" && !(event.key === "Enter" && words.length)) return;
     event.preventDefault();
-    const end = event.currentTarget.getBoundingClientRect().bottom; // rows above it are scrolled away
+    const inputBottom = event.currentTarget.getBoundingClientRect().bottom; // rows above this are scrolled out of view
     const rows = event.currentTarget.closest(".finder")?.querySelectorAll<HTMLElement>(".list a") ?? [];
-    const first = Array.from(rows).find((each) => each.getBoundingClientRect().top >= end);
-    if (event.key === "Enter" && !first) setOpening(true);
+    const first = Array.from(rows).find((row) => row.getBoundingClientRect().top >= inputBottom);
+    if (event.key === "Enter" && !first) setOpenFirstHit(true);
     else if (event.key === "Enter") first?.click();
     else first?.focus();
   };
@@ -53,7 +62,7 @@ export function Search({ folder = "", known = [], placeholder = "Search", childr
       <div class="search">
         <SearchIcon />
         <input
-          ref={field}
+          ref={inputRef}
           type="search"
           aria-label="Search"
           placeholder={placeholder}
@@ -62,93 +71,100 @@ export function Search({ folder = "", known = [], placeholder = "Search", childr
           value={text}
           onInput={(event) => {
             setText(event.currentTarget.value);
-            setOpening(false);
+            setOpenFirstHit(false);
           }}
-          onKeyDown={leave}
+          onKeyDown={handleKeyDown}
         />
       </div>
-      {words.length ? <Results folder={folder} known={known} words={words} opening={opening} /> : children}
+      {words.length ? (
+        <SearchResults folder={folder} knownPaths={knownPaths} words={words} openFirstHit={openFirstHit} />
+      ) : (
+        children
+      )}
     </div>
   );
 }
 
-/** How long to wait for the next letter: at first, after the first letters have found more than one answer can have, and
- * before user names and addresses are searched. */
-const WAIT_MILLISECONDS = { first: 150, further: 400, data: 600 };
-/** Fewer letters are in most user names. */
-const LEAST_BY_DATA = 3;
+/** Debounce delays: for the first query, for follow-up queries, and for searches in secret data. */
+const DEBOUNCE_MS = { first: 150, further: 400, data: 600 };
+/** Shorter queries match most usernames. */
+const MIN_DATA_QUERY_LENGTH = 3;
 
-interface Answer {
-  /** Undefined until the first answer. */
-  all?: Found[];
-  /** Whether it has everything that the present words can find. */
-  isWhole: boolean;
+interface SearchState {
+  /** Undefined until the first response. */
+  hits?: SearchHit[];
+  /** Whether `hits` includes everything that matches the current text. */
+  isComplete: boolean;
   error?: Error;
 }
 
-/** What the server finds by ``text``, which it is only asked if earlier answers may lack something. */
-function useFound(text: string, folder: string, data: boolean): Answer {
+/** Search for `text`, debounced, unless earlier results already cover it. The caller must filter the hits. */
+function useSearch(text: string, folder: string, searchData: boolean): SearchState {
   const [query, setQuery] = useState("");
-  const { value, error } = useLoaded(
-    async () => (query ? { query, all: await find({ query, folder, data }) } : null),
+  const { value, error } = useQuery(
+    async () => (query ? { query, hits: await searchSecrets({ query, folder, data: searchData }) } : null),
     [query],
   );
-  const isWhole =
-    (data && text.length < LEAST_BY_DATA) ||
-    (!!value && (value.query === text || hasAll(value.all, value.query.split(" "), text.split(" "), data)));
-  const isAsking = query !== (value?.query ?? "") && !error;
+  const isComplete =
+    (searchData && text.length < MIN_DATA_QUERY_LENGTH) ||
+    (!!value &&
+      (value.query === text || canReuseResults(value.hits, value.query.split(" "), text.split(" "), searchData)));
+  const isFetching = query !== (value?.query ?? "") && !error;
   useEffect(() => {
-    if (isWhole || isAsking) return; // the answer to the first letters often has everything
-    const wait = data ? WAIT_MILLISECONDS.data : value ? WAIT_MILLISECONDS.further : WAIT_MILLISECONDS.first;
-    const timer = setTimeout(() => setQuery(text), wait);
+    if (isComplete || isFetching) return; // the pending response often covers the longer query too
+    const delayMs = searchData ? DEBOUNCE_MS.data : value ? DEBOUNCE_MS.further : DEBOUNCE_MS.first;
+    const timer = setTimeout(() => setQuery(text), delayMs);
     return () => clearTimeout(timer);
-  }, [text, isWhole, isAsking]);
-  return { all: value?.all, isWhole, error };
+  }, [text, isComplete, isFetching]);
+  return { hits: value?.hits, isComplete, error };
 }
 
-/** The secrets whose paths, notes, user names or addresses contain all ``words``. */
-function Results({
+/** Lists the secrets whose path, metadata, username or URL contains all `words`. */
+function SearchResults({
   folder,
-  known,
+  knownPaths,
   words,
-  opening,
-}: Required<Pick<Props, "folder" | "known">> & { words: string[]; opening: boolean }): JSX.Element {
+  openFirstHit,
+}: Required<Pick<Props, "folder" | "knownPaths">> & { words: string[]; openFirstHit: boolean }): JSX.Element {
   const text = words.join(" ");
-  const named = useFound(text, folder, false);
-  const inside = useFound(text, folder, true);
-  const matching = (name: string): boolean => words.some((word) => name.toLowerCase().includes(word));
-  const all = [...(named.all ?? known.map((path): Found => ({ path, notes: {} }))), ...(inside.all ?? [])];
-  const unique = new Map(all.filter((each) => isFound(each, words)).map((each) => [each.path, each]));
-  const found = namedFirst([...unique.values()], text);
-  const first = found[0]?.path;
+  const byName = useSearch(text, folder, false);
+  const byData = useSearch(text, folder, true);
+  const matchesAnyWord = (name: string): boolean => words.some((word) => name.toLowerCase().includes(word));
+  const candidates = [
+    ...(byName.hits ?? knownPaths.map((path): SearchHit => ({ path, notes: {} }))),
+    ...(byData.hits ?? []),
+  ];
+  const unique = new Map(candidates.filter((hit) => matchesAllWords(hit, words)).map((hit) => [hit.path, hit]));
+  const hits = exactMatchesFirst([...unique.values()], text);
+  const firstPath = hits[0]?.path;
   useEffect(() => {
-    if (opening && first) go("secrets", first);
-  }, [opening, first]);
-  const error = named.error ?? inside.error;
-  const count = found.length === 1 ? "1 secret" : `${found.length} secrets`;
+    if (openFirstHit && firstPath) navigate("secrets", firstPath);
+  }, [openFirstHit, firstPath]);
+  const error = byName.error ?? byData.error;
+  const count = hits.length === 1 ? "1 secret" : `${hits.length} secrets`;
   return (
     <>
       <p class="quiet count" role="status">
-        {found.length < MOST ? count : `The first ${count}`}
-        {error || (named.isWhole && inside.isWhole) ? "" : ", looking for more…"}
+        {hits.length < MAX_SEARCH_RESULTS ? count : `The first ${count}`}
+        {error || (byName.isComplete && byData.isComplete) ? "" : ", looking for more…"}
       </p>
-      <Problem error={error} />
-      <LongList label="Secrets that were found" items={found}>
+      <ErrorMessage error={error} />
+      <VirtualList label="Secrets that were found" items={hits}>
         {({ path, notes, data }, attributes) => {
           const name = path.split("/").pop() ?? "";
-          const shown = Object.entries({ ...notes, ...data })
-            .map((each) => each.join(": "))
-            .filter(matching);
+          const matchingFields = Object.entries({ ...notes, ...data })
+            .map((entry) => entry.join(": "))
+            .filter(matchesAnyWord);
           return (
-            <Item
+            <ListItem
               {...attributes}
               name={name}
-              facts={[path.slice(0, -name.length), ...shown].join(", ")}
-              to={link("secrets", path)}
+              subtitle={[path.slice(0, -name.length), ...matchingFields].join(", ")}
+              href={routeHref("secrets", path)}
             />
           );
         }}
-      </LongList>
+      </VirtualList>
     </>
   );
 }

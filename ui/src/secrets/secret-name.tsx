@@ -1,43 +1,43 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { Choice } from "../parts/choice";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { go } from "../place";
-import { named, type Place } from "./reach";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { Select } from "../components/select";
+import { navigate } from "../router";
+import { formatLocation, type KvLocation } from "./accessible-paths";
 
 interface Props {
-  /** The folders where it can be. */
-  places: Place[];
-  submit: string;
-  close?: () => void;
+  /** The folders to choose from. */
+  locations: KvLocation[];
+  submitLabel: string;
+  onClose?: () => void;
 }
 
-/** Asks for the name of a secret, and goes there. If there is none with this name, it can then be created. */
-export function SecretName({ places, submit, close }: Props): JSX.Element {
-  const [chosen, setChosen] = useState("0");
+/** Asks for a secret's name and navigates to it, where it can be created if it does not exist. */
+export function SecretNameForm({ locations, submitLabel, onClose }: Props): JSX.Element {
+  const [selectedIndex, setSelectedIndex] = useState("0");
   const [name, setName] = useState("");
   const open = async (): Promise<void> => {
-    const place = places[Number(chosen)];
-    close?.();
-    if (place) go("secrets", place.kv.path + place.folder + name.trim().replace(/^\/+/, ""));
+    const location = locations[Number(selectedIndex)];
+    onClose?.();
+    if (location) navigate("secrets", location.kv.path + location.folder + name.trim().replace(/^\/+/, ""));
   };
   return (
-    <Form action={open} submit={submit} cancel={close}>
-      {places.length > 1 ? (
-        <Choice
+    <Form action={open} submitLabel={submitLabel} onCancel={onClose}>
+      {locations.length > 1 ? (
+        <Select
           label="Where"
-          value={chosen}
-          options={places.map((each, place) => [String(place), named(each)])}
-          onText={setChosen}
+          value={selectedIndex}
+          options={locations.map((location, index) => [String(index), formatLocation(location)])}
+          onValueChange={setSelectedIndex}
         />
       ) : null}
       <Field
         label="Name"
         required
-        autofocus={Boolean(close)}
+        autofocus={Boolean(onClose)}
         value={name}
-        onText={setName}
+        onValueChange={setName}
         hint="With folders if you like, such as shop/database."
       />
     </Form>

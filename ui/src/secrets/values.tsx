@@ -1,57 +1,69 @@
 import { Braces, Copy, ExternalLink, Eye, EyeOff, List, RefreshCw, Terminal } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { Button } from "../parts/button";
-import { copy } from "../parts/clipboard";
-import { Ends } from "../parts/ends";
-import { Hidden } from "../parts/hidden";
-import { shown } from "./differences";
-import { inOrder, isAddress, isOpen, isTotp } from "./kinds";
-import { EXPIRES } from "./notes";
+import { Button } from "../components/button";
+import { copyToClipboard } from "../components/clipboard";
+import { MaskedValue } from "../components/masked-value";
+import { RelativeTime } from "../components/relative-time";
+import { EXPIRES_KEY } from "./custom-metadata";
+import { formatValue } from "./diff";
 import { OneTimeCode } from "./one-time-code";
-import type { Stored } from "./stored";
+import type { StoredSecret } from "./secrets-api";
+import { isHttpUrl, isNonSensitive, isTotp, sortedEntries } from "./value-kinds";
 
 interface Props {
-  data: NonNullable<Stored["data"]>;
-  notes: Stored["notes"];
-  /** The command that reads the secret. */
+  data: NonNullable<StoredSecret["data"]>;
+  notes: StoredSecret["notes"];
+  /** The CLI command that reads the secret. */
   command: string;
-  /** Replace a value, if the token may do that. */
-  rotate?: (name: string) => void;
+  /** Called to generate a new value for a key. Omit it if the token may not write. */
+  onRotate?: (name: string) => void;
 }
 
-/** The values of a secret, or all of it as JSON. */
-export function Values({ data, notes, command, rotate }: Props): JSX.Element {
-  const [all, setAll] = useState(false);
-  const [json, setJson] = useState(false);
-  const values = inOrder(data);
+/** Renders a secret's masked values and custom metadata, or its data as JSON. */
+export function SecretValues({ data, notes, command, onRotate }: Props): JSX.Element {
+  const [showAll, setShowAll] = useState(false);
+  const [showJson, setShowJson] = useState(false);
+  const values = sortedEntries(data);
   const text = JSON.stringify(data, null, 2);
-  const one = (name: string, value: string): JSX.Element => {
-    if (isTotp(name, value) && !all) return <OneTimeCode value={value} label={name} />;
-    const open = isOpen(name, value);
+  const renderValue = (name: string, value: string): JSX.Element => {
+    if (isTotp(name, value) && !showAll) return <OneTimeCode value={value} label={name} />;
+    const alwaysVisible = isNonSensitive(name, value);
     return (
-      <Hidden key={String(all)} value={value} label={name} initially={all} open={open}>
-        {open && isAddress(value) ? (
+      <MaskedValue
+        key={String(showAll)}
+        value={value}
+        label={name}
+        initiallyVisible={showAll}
+        alwaysVisible={alwaysVisible}
+      >
+        {alwaysVisible && isHttpUrl(value) ? (
           <a class="button bare icon-only" href={value} target="_blank" rel="noreferrer" aria-label={`Open ${name}`}>
             <ExternalLink />
           </a>
         ) : null}
-        {rotate && !open ? (
-          <Button label={`New value for ${name}`} icon={RefreshCw} iconOnly kind="bare" onClick={() => rotate(name)} />
+        {onRotate && !alwaysVisible ? (
+          <Button
+            label={`New value for ${name}`}
+            icon={RefreshCw}
+            iconOnly
+            kind="bare"
+            onClick={() => onRotate(name)}
+          />
         ) : null}
-      </Hidden>
+      </MaskedValue>
     );
   };
   return (
     <section class="card values" aria-label="Values">
-      {json ? (
+      {showJson ? (
         <pre tabIndex={0}>{text}</pre>
       ) : (
         <dl>
           {values.map(([name, value]) => (
             <div key={name}>
               <dt>{name}</dt>
-              <dd>{one(name, shown(value))}</dd>
+              <dd>{renderValue(name, formatValue(value))}</dd>
             </div>
           ))}
           {Object.entries(notes).map(([name, value]) => (
@@ -59,7 +71,7 @@ export function Values({ data, notes, command, rotate }: Props): JSX.Element {
               <dt>{name}</dt>
               <dd>
                 {value}
-                {name === EXPIRES ? <Ends at={value} warn /> : null}
+                {name === EXPIRES_KEY ? <RelativeTime time={value} warn /> : null}
               </dd>
             </div>
           ))}
@@ -67,14 +79,14 @@ export function Values({ data, notes, command, rotate }: Props): JSX.Element {
       )}
       {values.length ? null : <p class="quiet">There are no values in it.</p>}
       <footer class="buttons">
-        {json ? (
-          <Button label="Copy JSON" icon={Copy} kind="bare" onClick={() => void copy(text, "the JSON")} />
+        {showJson ? (
+          <Button label="Copy JSON" icon={Copy} kind="bare" onClick={() => void copyToClipboard(text, "the JSON")} />
         ) : (
           <Button
-            label={all ? "Hide all" : "Show all"}
-            icon={all ? EyeOff : Eye}
+            label={showAll ? "Hide all" : "Show all"}
+            icon={showAll ? EyeOff : Eye}
             kind="bare"
-            onClick={() => setAll(!all)}
+            onClick={() => setShowAll(!showAll)}
           />
         )}
         <Button
@@ -82,9 +94,14 @@ export function Values({ data, notes, command, rotate }: Props): JSX.Element {
           title={command}
           icon={Terminal}
           kind="bare"
-          onClick={() => void copy(command, "the command")}
+          onClick={() => void copyToClipboard(command, "the command")}
         />
-        <Button label={json ? "List" : "JSON"} icon={json ? List : Braces} kind="bare" onClick={() => setJson(!json)} />
+        <Button
+          label={showJson ? "List" : "JSON"}
+          icon={showJson ? List : Braces}
+          kind="bare"
+          onClick={() => setShowJson(!showJson)}
+        />
       </footer>
     </section>
   );

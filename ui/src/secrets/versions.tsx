@@ -2,80 +2,87 @@ import { GitCompareArrows, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { post } from "../api";
-import { Badge } from "../parts/badge";
-import { Button } from "../parts/button";
-import { Card } from "../parts/card";
-import { Form } from "../parts/form";
-import { Risky } from "../parts/risky";
-import { moment } from "../parts/words";
-import { Compared } from "./compared";
-import type { Kv } from "./kv";
-import { isDeleted, type Stored } from "./stored";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { ConfirmButton } from "../components/confirm-button";
+import { Form } from "../components/form";
+import { formatDateTime } from "../format";
+import type { KvMount } from "./kv";
+import { isDeleted, type StoredSecret } from "./secrets-api";
+import { VersionComparison } from "./version-comparison";
 
 interface Props {
-  kv: Kv;
+  kv: KvMount;
   name: string;
-  found: Stored;
-  show: (version: number) => void;
-  changed: () => void;
+  secret: StoredSecret;
+  onSelectVersion: (version: number) => void;
+  onChanged: () => void;
 }
 
-export function Versions({ kv, name, found, show, changed }: Props): JSX.Element | null {
-  const [other, setOther] = useState(0);
-  const act = (kind: string, version: number) => async (): Promise<void> => {
-    await post(kv.at(kind, name), { versions: [version] });
-    changed();
+/** Lists a secret's versions, newest first, with actions to view, compare, undelete and destroy them. */
+export function VersionHistory({ kv, name, secret, onSelectVersion, onChanged }: Props): JSX.Element | null {
+  const [comparedVersion, setComparedVersion] = useState(0);
+  const versionAction = (kind: string, version: number) => async (): Promise<void> => {
+    await post(kv.encodedApiPath(kind, name), { versions: [version] });
+    onChanged();
   };
-  const all = Object.entries(found.versions)
-    .map(([number, each]) => ({
+  const versions = Object.entries(secret.versions)
+    .map(([number, version]) => ({
       number: Number(number),
-      deleted: isDeleted(each),
-      ...each,
+      deleted: isDeleted(version),
+      ...version,
     }))
     .reverse();
-  if (!all.length) return null;
+  if (!versions.length) return null;
   return (
     <Card title="Versions">
       <ul class="list versions">
-        {all.map(({ number, destroyed, deleted, created_time: time }) => (
+        {versions.map(({ number, destroyed, deleted, created_time: time }) => (
           <li class="item" key={number}>
             <button
               type="button"
               class="whole"
-              aria-current={number === found.version ? "true" : undefined}
-              onClick={() => show(number)}
+              aria-current={number === secret.version ? "true" : undefined}
+              onClick={() => onSelectVersion(number)}
             >
               <span class="names">
                 <strong>Version {number}</strong>
-                <small>{moment(time)}</small>
+                <small>{formatDateTime(time)}</small>
               </span>
             </button>
             {destroyed || deleted ? <Badge>{destroyed ? "destroyed" : "deleted"}</Badge> : null}
-            {number !== found.version && !destroyed && !deleted && found.data ? (
+            {number !== secret.version && !destroyed && !deleted && secret.data ? (
               <Button
                 label="Compare"
                 icon={GitCompareArrows}
                 kind="bare"
-                aria-pressed={number === other}
-                onClick={() => setOther(number === other ? 0 : number)}
+                aria-pressed={number === comparedVersion}
+                onClick={() => setComparedVersion(number === comparedVersion ? 0 : number)}
               />
             ) : null}
-            {deleted && !destroyed && found.may.undelete ? (
-              <Form submit="Restore" minor action={act("undelete", number)} />
+            {deleted && !destroyed && secret.may.undelete ? (
+              <Form submitLabel="Restore" secondary action={versionAction("undelete", number)} />
             ) : null}
-            {!destroyed && found.may.destroy ? (
-              <Risky
+            {!destroyed && secret.may.destroy ? (
+              <ConfirmButton
                 label={`Destroy version ${number}`}
                 icon={Trash2}
                 question={`Destroy version ${number}? Nobody can restore it.`}
-                action={act("destroy", number)}
+                action={versionAction("destroy", number)}
               />
             ) : null}
           </li>
         ))}
       </ul>
-      {other && other !== found.version && found.data ? (
-        <Compared kv={kv} name={name} data={found.data} version={found.version} other={other} />
+      {comparedVersion && comparedVersion !== secret.version && secret.data ? (
+        <VersionComparison
+          kv={kv}
+          name={name}
+          data={secret.data}
+          version={secret.version}
+          otherVersion={comparedVersion}
+        />
       ) : null}
     </Card>
   );

@@ -1,19 +1,19 @@
 import { KeyRound } from "lucide-preact";
-import { Approve } from "../approvals/approve";
-import { APPROVE } from "../approvals/to-approve";
+import { APPROVE_ROUTE } from "../approvals/approval-notice";
+import { ApprovalPage } from "../approvals/approve";
 import type { View } from "../view";
-import { Deleted } from "./deleted";
-import { Mounts } from "./mounts";
-import { Secrets } from "./secrets";
+import { DeletedSecretsPage } from "./deleted";
+import { KvMountsPage } from "./mounts";
+import { SecretBrowser } from "./secret-browser";
 import "./secrets.css";
 
-export const secrets: View = {
+export const secretsView: View = {
   name: "secrets",
   title: "Secrets",
   icon: KeyRound,
   group: "",
-  page: Mounts,
-  part: Secrets,
-  keepsPart: true,
-  parts: { deleted: Deleted, [APPROVE]: Approve },
+  page: KvMountsPage,
+  subpage: SecretBrowser,
+  keepSubpageMounted: true,
+  extraRoutes: { deleted: DeletedSecretsPage, [APPROVE_ROUTE]: ApprovalPage },
 };

@@ -1,11 +1,11 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Data } from "../api";
-import { Button } from "../parts/button";
-import { Choice } from "../parts/choice";
-import { Form } from "../parts/form";
-import { Link } from "./link";
-import { type OneTime, share } from "./one-time";
+import { Button } from "../components/button";
+import { Form } from "../components/form";
+import { Select } from "../components/select";
+import { OneTimeLinkDetails } from "./link";
+import { createOneTimeLink, type OneTimeLink } from "./one-time-link";
 
 const LIFETIMES = [
   ["1h", "1 hour"],
@@ -15,32 +15,32 @@ const LIFETIMES = [
 ] as const;
 
 interface Props {
-  /** What to share. Raises an error if there is nothing. */
-  content: () => Data;
-  /** Called when the link is there. */
-  created?: () => void;
+  /** Returns the data to share. Throws if there is none. */
+  getContent: () => Data;
+
+  onCreated?: () => void;
   children: ComponentChildren;
 }
 
-/** Creates a link to what its fields contain. */
-export function LinkForm({ content, created, children }: Props): JSX.Element {
+/** Renders a form that wraps data in a one-time link, and then shows the link. */
+export function ShareLinkForm({ getContent, onCreated, children }: Props): JSX.Element {
   const [lifetime, setLifetime] = useState("24h");
-  const [link, setLink] = useState<OneTime | null>(null);
+  const [link, setLink] = useState<OneTimeLink | null>(null);
   const create = async (): Promise<void> => {
-    setLink(await share(content(), lifetime));
-    created?.();
+    setLink(await createOneTimeLink(getContent(), lifetime));
+    onCreated?.();
   };
   if (link) {
     return (
-      <Link link={link} opens="sees the secret">
+      <OneTimeLinkDetails link={link} effectText="sees the secret">
         <Button label="Share something else" onClick={() => setLink(null)} />
-      </Link>
+      </OneTimeLinkDetails>
     );
   }
   return (
-    <Form submit="Create the link" action={create}>
+    <Form submitLabel="Create the link" action={create}>
       {children}
-      <Choice label="The link ends after" value={lifetime} options={LIFETIMES} onText={setLifetime} />
+      <Select label="The link ends after" value={lifetime} options={LIFETIMES} onValueChange={setLifetime} />
     </Form>
   );
 }

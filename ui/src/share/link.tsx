@@ -1,83 +1,98 @@
 import { Copy, Send } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
-import { OnlyHere, useOrigin } from "../origin";
-import { Badge } from "../parts/badge";
-import { Button } from "../parts/button";
-import { copy } from "../parts/clipboard";
-import { Field } from "../parts/field";
-import { useLoaded, useRefresh } from "../parts/loaded";
-import { More } from "../parts/more";
-import { QrCode } from "../parts/qr-code";
-import { say, sayFailure } from "../parts/toast";
-import { moment } from "../parts/words";
-import { address, look, type OneTime, open, type State } from "./one-time";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { copyToClipboard } from "../components/clipboard";
+import { Collapsible } from "../components/collapsible";
+import { Field } from "../components/field";
+import { QrCode } from "../components/qr-code";
+import { usePolling, useQuery } from "../components/use-query";
+import { showErrorToast, showToast } from "../components/toast";
+import { formatDateTime } from "../format";
+import { LoopbackWarning, usePublicOrigin } from "../origin";
+import { fetchLinkState, type LinkState, type OneTimeLink, oneTimeLinkUrl, unwrapLink } from "./one-time-link";
 
-const SECONDS = 10;
+const POLL_INTERVAL_SECONDS = 10;
 
-const STATES: Record<State, [string, "good" | "soon" | undefined]> = {
+const STATE_BADGES: Record<LinkState, [string, "good" | "soon" | undefined]> = {
   unopened: ["not opened yet", undefined],
   opened: ["opened", "good"],
   expired: ["expired", "soon"],
 };
 
 export interface LinkOperations {
-  address: (origin: string, link: OneTime) => string;
-  look: (link: OneTime) => Promise<State>;
+  url: (origin: string, link: OneTimeLink) => string;
+  fetchState: (link: OneTimeLink) => Promise<LinkState>;
   /** Returns whether the link was still unopened. */
-  withdraw: (link: OneTime) => Promise<boolean>;
+  revoke: (link: OneTimeLink) => Promise<boolean>;
 }
 
-const WRAPPING: LinkOperations = { address, look, withdraw: async (link) => Boolean(await open(link)) };
+const WRAPPING_TOKEN_OPERATIONS: LinkOperations = {
+  url: oneTimeLinkUrl,
+  fetchState: fetchLinkState,
+  revoke: async (link) => Boolean(await unwrapLink(link)),
+};
 
 interface Props {
-  link: OneTime;
-  /** For links that are not wrapping tokens. */
+  link: OneTimeLink;
+  /** Defaults to the operations for a wrapping token. */
   operations?: LinkOperations;
-  /** What the person who opens it first can do. */
-  opens: string;
-  /** Other buttons. */
+  /** Completes the sentence that says what the first person to open the link can do. */
+  effectText: string;
+  /** Additional buttons. */
   children: ComponentChildren;
 }
 
-/** A new link, for the person who sends it. */
-export function Link({ link, operations = WRAPPING, opens, children }: Props): JSX.Element {
-  const now = useLoaded(() => operations.look(link), []);
-  useRefresh(now.reload, SECONDS);
-  const origin = useOrigin();
-  const text = operations.address(origin, link);
-  const state = now.value ?? "unopened";
-  const [words, kind] = STATES[state];
-  const withdraw = async (): Promise<void> => {
-    say((await operations.withdraw(link)) ? "The link does not work any more." : "The link was opened before.");
-    now.reload();
+/** Shows a new one-time link to its sender, polls whether it has been opened, and offers to revoke it. */
+export function OneTimeLinkDetails({
+  link,
+  operations = WRAPPING_TOKEN_OPERATIONS,
+  effectText,
+  children,
+}: Props): JSX.Element {
+  const stateQuery = useQuery(() => operations.fetchState(link), []);
+  usePolling(stateQuery.reload, POLL_INTERVAL_SECONDS);
+  const origin = usePublicOrigin();
+  const url = operations.url(origin, link);
+  const state = stateQuery.value ?? "unopened";
+  const [stateLabel, kind] = STATE_BADGES[state];
+  const revoke = async (): Promise<void> => {
+    showToast((await operations.revoke(link)) ? "The link does not work any more." : "The link was opened before.");
+    stateQuery.reload();
   };
   return (
     <>
       <p>
-        Send this link to one person. <strong>It works once</strong>, until {moment(new Date(link.ends * 1000))}.
-        Whoever opens it first {opens}.
+        Send this link to one person. <strong>It works once</strong>, until{" "}
+        {formatDateTime(new Date(link.expiresAt * 1000))}. Whoever opens it first {effectText}.
       </p>
-      <Field label="Link" readOnly value={text} onText={() => {}} onFocus={(event) => event.currentTarget.select()} />
-      <OnlyHere origin={origin} />
+      <Field
+        label="Link"
+        readOnly
+        value={url}
+        onValueChange={() => {}}
+        onFocus={(event) => event.currentTarget.select()}
+      />
+      <LoopbackWarning origin={origin} />
       <div class="buttons">
-        <Button label="Copy the link" icon={Copy} kind="main" onClick={() => void copy(text, "the link")} />
+        <Button label="Copy the link" icon={Copy} kind="main" onClick={() => void copyToClipboard(url, "the link")} />
         {navigator.share ? (
           <Button
             label="Send"
             icon={Send}
-            onClick={() => void navigator.share({ url: text }).catch(() => {})} // the user has changed their mind
+            onClick={() => void navigator.share({ url }).catch(() => {})} // the user cancelled
           />
         ) : null}
       </div>
-      <More label="Show it as a QR code">
-        <QrCode text={text} label="QR code of the link" />
-      </More>
+      <Collapsible label="Show it as a QR code">
+        <QrCode text={url} label="QR code of the link" />
+      </Collapsible>
       <p role="status">
-        This link is <Badge kind={kind}>{words}</Badge>
+        This link is <Badge kind={kind}>{stateLabel}</Badge>
       </p>
       <div class="buttons">
         {state === "unopened" ? (
-          <Button label="Withdraw the link" kind="danger" onClick={() => void withdraw().catch(sayFailure)} />
+          <Button label="Withdraw the link" kind="danger" onClick={() => void revoke().catch(showErrorToast)} />
         ) : null}
         {children}
       </div>

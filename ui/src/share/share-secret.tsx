@@ -1,52 +1,57 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Data } from "../api";
-import { mountAt } from "../engines/mounts";
-import { Card } from "../parts/card";
-import { Check } from "../parts/check";
-import { Crumbs } from "../parts/crumbs";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Title } from "../parts/title";
-import { link } from "../place";
-import { toKv } from "../secrets/kv";
-import { readData } from "../secrets/stored";
-import { LinkForm } from "./link-form";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { fetchMountForPath } from "../engines/mounts";
+import { routeHref } from "../router";
+import { toKvMount } from "../secrets/kv";
+import { readSecretData } from "../secrets/secrets-api";
+import { ShareLinkForm } from "./link-form";
 
-/** Shares values of a stored secret. ``path`` begins with that of its mount. */
-export function ShareSecret({ path }: { path: string }): JSX.Element {
-  const [left, setLeft] = useState<string[]>([]);
-  const found = useLoaded(async () => {
-    const kv = toKv(await mountAt(path));
-    const { data } = await readData(kv, path.slice(kv.path.length), 0);
+/** Shares selected values of a stored secret through a one-time link. `path` includes the mount. */
+export function ShareSecretPage({ path }: { path: string }): JSX.Element {
+  const [excludedKeys, setExcludedKeys] = useState<string[]>([]);
+  const query = useQuery(async () => {
+    const kv = toKvMount(await fetchMountForPath(path));
+    const { data } = await readSecretData(kv, path.slice(kv.path.length), 0);
     return kv.versioned ? (data.data as Data) : data;
   }, []);
   const name = path.split("/").pop() ?? "";
   return (
     <>
-      <Crumbs to={[[link("secrets", path), path]]} />
-      <Title text={`Share ${name}`} about="Somebody without an account can see it once." />
-      <Loaded of={found}>
+      <Breadcrumbs links={[[routeHref("secrets", path), path]]} />
+      <PageTitle text={`Share ${name}`} description="Somebody without an account can see it once." />
+      <QueryResult query={query}>
         {(data) => (
           <Card title="A link that works once">
-            <LinkForm
-              content={() => {
-                const chosen = Object.entries(data).filter(([key]) => !left.includes(key));
-                if (!chosen.length) throw new Error("Choose at least one value.");
-                return Object.fromEntries(chosen);
+            <ShareLinkForm
+              getContent={() => {
+                const included = Object.entries(data).filter(([key]) => !excludedKeys.includes(key));
+                if (!included.length) throw new Error("Choose at least one value.");
+                return Object.fromEntries(included);
               }}
             >
               {Object.keys(data).map((key) => (
-                <Check
+                <Checkbox
                   key={key}
                   label={key}
-                  checked={!left.includes(key)}
-                  onChange={(checked) => setLeft(checked ? left.filter((each) => each !== key) : [...left, key])}
+                  checked={!excludedKeys.includes(key)}
+                  onChange={(checked) =>
+                    setExcludedKeys(
+                      checked ? excludedKeys.filter((excluded) => excluded !== key) : [...excludedKeys, key],
+                    )
+                  }
                 />
               ))}
-            </LinkForm>
+            </ShareLinkForm>
           </Card>
         )}
-      </Loaded>
+      </QueryResult>
     </>
   );
 }

@@ -1,16 +1,16 @@
 import { Share2 } from "lucide-preact";
 import type { View } from "../view";
-import { Share } from "./share";
-import { WRAP } from "./one-time";
-import { ShareSecret } from "./share-secret";
+import { WRAP_PATH } from "./one-time-link";
+import { ShareTextPage } from "./share";
+import { ShareSecretPage } from "./share-secret";
 
-export const share: View = {
+export const shareView: View = {
   name: "share",
   title: "Share",
   icon: Share2,
   group: "",
-  page: Share,
-  part: ShareSecret,
-  paths: [WRAP],
-  shown: (may) => may(WRAP, "update"),
+  page: ShareTextPage,
+  subpage: ShareSecretPage,
+  capabilityPaths: [WRAP_PATH],
+  isVisible: (may) => may(WRAP_PATH, "update"),
 };

@@ -1,38 +1,97 @@
 import { ChevronRight, Folder } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encoded, list } from "../api";
-import { permissions } from "../may";
-import { First, MOST_ROWS } from "../parts/first";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Lease, RENEW, REVOKE } from "./lease";
+import { encodePath, listKeys, post } from "../api";
+import { type CapabilityCheck, fetchCapabilities } from "../capabilities";
+import { ConfirmButton } from "../components/confirm-button";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { RelativeTime } from "../components/relative-time";
+import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 
-/** Browses the leases: folders by the paths of the secrets, and the leases in them. */
-export function Leases(): JSX.Element {
+export const RENEW_PATH = "sys/leases/renew";
+export const REVOKE_PATH = "sys/leases/revoke";
+
+/** Renders a lease's expiry, with buttons to renew and revoke it. */
+export function LeaseRow({
+  id,
+  may,
+  onChanged,
+}: {
+  id: string;
+  may: CapabilityCheck;
+  onChanged: () => void;
+}): JSX.Element {
+  const query = useQuery(
+    () => post<{ expire_time: string | null; renewable: boolean }>("sys/leases/lookup", { lease_id: id }),
+    [id],
+  );
+  const renew = async (): Promise<void> => {
+    await post(RENEW_PATH, { lease_id: id });
+    query.reload();
+  };
+  return (
+    <>
+      <code class="about">{id.split("/").pop()}</code>
+      <QueryResult query={query}>
+        {(lease) => (
+          <>
+            <small class="quiet">
+              {lease.expire_time ? (
+                <>
+                  ends <RelativeTime time={lease.expire_time} />
+                </>
+              ) : (
+                "no end"
+              )}
+            </small>
+            {lease.renewable && may(RENEW_PATH, "update") ? (
+              <Form submitLabel="Renew" secondary action={renew} />
+            ) : null}
+            {may(REVOKE_PATH, "update") ? (
+              <ConfirmButton
+                label="Revoke"
+                question="Revoke this lease? What belongs to it stops working."
+                action={() => post(REVOKE_PATH, { lease_id: id }).then(onChanged)}
+              />
+            ) : null}
+          </>
+        )}
+      </QueryResult>
+    </>
+  );
+}
+
+/** Browses the leases by path prefix, with actions to renew and revoke them. */
+export function LeaseBrowser(): JSX.Element {
   const [folder, setFolder] = useState("");
-  const found = useLoaded(
-    async () => ({ names: await list(`sys/leases/lookup/${encoded(folder)}`), may: await permissions(RENEW, REVOKE) }),
+  const query = useQuery(
+    async () => ({
+      names: await listKeys(`sys/leases/lookup/${encodePath(folder)}`),
+      may: await fetchCapabilities(RENEW_PATH, REVOKE_PATH),
+    }),
     [folder],
   );
-  const above = folder.replace(/[^/]+\/$/, "");
+  const parent = folder.replace(/[^/]+\/$/, "");
   return (
     <section>
       <h2>Leases</h2>
       <p>
         {folder ? (
           <>
-            <button onClick={() => setFolder(above)}>Back</button> <code>{folder}</code>
+            <button onClick={() => setFolder(parent)}>Back</button> <code>{folder}</code>
           </>
         ) : (
           <span class="quiet">What programs have got for a limited time, such as database passwords.</span>
         )}
       </p>
-      <First of={found.value?.names.length ?? 0} />
-      <Loaded of={found}>
+      <TruncationNotice total={query.value?.names.length ?? 0} />
+      <QueryResult query={query}>
         {({ names, may }) =>
           names.length ? (
             <ul class="list">
-              {names.slice(0, MOST_ROWS).map((name) => (
+              {names.slice(0, MAX_ROWS).map((name) => (
                 <li class="item" key={folder + name}>
                   {name.endsWith("/") ? (
                     <button type="button" class="whole" onClick={() => setFolder(folder + name)}>
@@ -43,7 +102,7 @@ export function Leases(): JSX.Element {
                       <ChevronRight />
                     </button>
                   ) : (
-                    <Lease id={folder + name} may={may} changed={found.reload} />
+                    <LeaseRow id={folder + name} may={may} onChanged={query.reload} />
                   )}
                 </li>
               ))}
@@ -52,7 +111,7 @@ export function Leases(): JSX.Element {
             <p class="quiet">There are no leases.</p>
           )
         }
-      </Loaded>
+      </QueryResult>
     </section>
   );
 }

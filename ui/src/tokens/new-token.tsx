@@ -1,65 +1,73 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { ask } from "../api";
-import { permissions } from "../may";
-import { Button } from "../parts/button";
-import { Field } from "../parts/field";
-import { Form } from "../parts/form";
-import { Hidden } from "../parts/hidden";
-import { useLoaded } from "../parts/loaded";
-import { Opener } from "../parts/opener";
-import { PolicyField } from "../parts/policy-field";
-import { names } from "../parts/words";
-import { useUnsaved } from "../place";
+import { apiRequest } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Button } from "../components/button";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { MaskedValue } from "../components/masked-value";
+import { PolicyField } from "../components/policy-field";
+import { useQuery } from "../components/use-query";
+import { parseNameList } from "../format";
+import { useUnsavedChangesWarning } from "../router";
 
-/** Creates tokens that do not end with the login of who creates them. */
-const ORPHAN = "auth/token/create-orphan";
+/** Orphan tokens are not revoked when their creator logs out. */
+const CREATE_ORPHAN_PATH = "auth/token/create-orphan";
 
-/** Creates a token for a program. */
-export function NewToken({ created }: { created: () => void }): JSX.Element {
+/** Renders a button that creates a token for an application, as an orphan if permitted. */
+export function NewTokenButton({ onCreated }: { onCreated: () => void }): JSX.Element {
   return (
-    <Opener label="New token" heading="New token for a program" icon={Plus} kind="main">
-      {(close) => <Settings close={close} created={created} />}
-    </Opener>
+    <DialogButton label="New token" heading="New token for a program" icon={Plus} kind="main">
+      {(close) => <NewTokenForm onClose={close} onCreated={onCreated} />}
+    </DialogButton>
   );
 }
 
-function Settings({ close, created }: { close: () => void; created: () => void }): JSX.Element {
+/** Creates a token with a name, policies and a TTL, and shows it once. */
+function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: () => void }): JSX.Element {
   const [name, setName] = useState("");
   const [policies, setPolicies] = useState("");
   const [ttl, setTtl] = useState("");
   const [token, setToken] = useState("");
-  useUnsaved(Boolean(token), "Close this? The token is not shown again.");
-  const outlives = useLoaded(async () => (await permissions(ORPHAN))(ORPHAN, "update"), []).value;
+  useUnsavedChangesWarning(Boolean(token), "Close this? The token is not shown again.");
+  const canCreateOrphan = useQuery(
+    async () => (await fetchCapabilities(CREATE_ORPHAN_PATH))(CREATE_ORPHAN_PATH, "update"),
+    [],
+  ).value;
   const create = async (): Promise<void> => {
-    const body = { display_name: name, policies: names(policies), ...(ttl ? { ttl } : {}) };
-    setToken(String((await ask("POST", outlives ? ORPHAN : "auth/token/create", body)).auth?.client_token));
-    created();
+    const body = { display_name: name, policies: parseNameList(policies), ...(ttl ? { ttl } : {}) };
+    setToken(
+      String(
+        (await apiRequest("POST", canCreateOrphan ? CREATE_ORPHAN_PATH : "auth/token/create", body)).auth?.client_token,
+      ),
+    );
+    onCreated();
   };
   if (token) {
     return (
       <div role="status">
         <p>Copy the token now. It is not shown again.</p>
         <div class="suggestion">
-          <Hidden value={token} label="token" />
+          <MaskedValue value={token} label="token" />
         </div>
         <p>
-          <Button label="Done" kind="main" onClick={close} />
+          <Button label="Done" kind="main" onClick={onClose} />
         </p>
       </div>
     );
   }
   return (
-    <Form action={create} submit="Create" cancel={close}>
-      <Field label="Name" required autofocus value={name} onText={setName} />
-      <PolicyField required placeholder="backups" value={policies} onText={setPolicies} />
+    <Form action={create} submitLabel="Create" onCancel={onClose}>
+      <Field label="Name" required autofocus value={name} onValueChange={setName} />
+      <PolicyField required placeholder="backups" value={policies} onValueChange={setPolicies} />
       <Field
         label="Lifetime"
         placeholder="32 days"
         value={ttl}
-        onText={setTtl}
-        hint={`Such as 8h or 90d. The program can renew its token.${outlives === false ? " It ends when you log out." : ""}`}
+        onValueChange={setTtl}
+        hint={`Such as 8h or 90d. The program can renew its token.${canCreateOrphan === false ? " It ends when you log out." : ""}`}
       />
     </Form>
   );

@@ -1,4 +1,4 @@
-/** A token, as the server describes it. */
+/** The response of a token lookup. */
 export interface Token {
   accessor: string;
   display_name: string;
@@ -8,5 +8,5 @@ export interface Token {
   renewable?: boolean;
 }
 
-export const policiesOf = (token: Token): string =>
+export const formatPolicies = (token: Token): string =>
   [...new Set([...token.policies, ...(token.identity_policies ?? [])])].join(", ");

@@ -1,32 +1,35 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { permissions } from "../may";
-import { Loaded, useLoaded } from "../parts/loaded";
-import { Title } from "../parts/title";
-import { AllTokens } from "./all-tokens";
-import { Leases } from "./leases";
-import { NewToken } from "./new-token";
+import { fetchCapabilities } from "../capabilities";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { LeaseBrowser } from "./leases";
+import { NewTokenButton } from "./new-token";
+import { TokenList } from "./token-list";
 
-const CREATE = "auth/token/create";
-const ACCESSORS = "auth/token/accessors";
-const LEASES = "sys/leases/lookup/";
+const CREATE_PATH = "auth/token/create";
+const ACCESSORS_PATH = "auth/token/accessors";
+const LEASES_PATH = "sys/leases/lookup/";
 
-export function Tokens(): JSX.Element {
-  const [round, setRound] = useState(0);
-  const may = useLoaded(() => permissions(CREATE, ACCESSORS, LEASES), []);
+export function TokensPage(): JSX.Element {
+  const [reloadCount, setReloadCount] = useState(0);
+  const may = useQuery(() => fetchCapabilities(CREATE_PATH, ACCESSORS_PATH, LEASES_PATH), []);
   return (
     <>
-      <Title text="Tokens and leases" about="With a token, a program can use this server for a limited time.">
-        {may.value?.(CREATE, "update") ? <NewToken created={() => setRound(round + 1)} /> : null}
-      </Title>
-      <Loaded of={may}>
+      <PageTitle text="Tokens and leases" description="With a token, a program can use this server for a limited time.">
+        {may.value?.(CREATE_PATH, "update") ? (
+          <NewTokenButton onCreated={() => setReloadCount(reloadCount + 1)} />
+        ) : null}
+      </PageTitle>
+      <QueryResult query={may}>
         {(may) => (
           <>
-            {may(ACCESSORS, "list", "sudo") ? <AllTokens round={round} /> : null}
-            {may(LEASES, "list", "sudo") ? <Leases /> : null}
+            {may(ACCESSORS_PATH, "list", "sudo") ? <TokenList reloadCount={reloadCount} /> : null}
+            {may(LEASES_PATH, "list", "sudo") ? <LeaseBrowser /> : null}
           </>
         )}
-      </Loaded>
+      </QueryResult>
     </>
   );
 }

@@ -1,13 +1,13 @@
 import { Ticket } from "lucide-preact";
 import type { View } from "../view";
-import { Tokens } from "./tokens";
+import { TokensPage } from "./tokens";
 
-export const tokens: View = {
+export const tokensView: View = {
   name: "tokens",
   title: "Tokens",
   icon: Ticket,
   group: "Access",
-  page: Tokens,
-  paths: ["auth/token/create", "auth/token/accessors"],
-  shown: (may) => may("auth/token/create", "update") || may("auth/token/accessors", "list"),
+  page: TokensPage,
+  capabilityPaths: ["auth/token/create", "auth/token/accessors"],
+  isVisible: (may) => may("auth/token/create", "update") || may("auth/token/accessors", "list"),
 };

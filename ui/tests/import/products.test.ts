@@ -1,18 +1,18 @@
-// What each product exports: every entry arrives with its exact password, or is named.
+// For each product's export, every entry is imported with its exact password or reported as skipped.
 
 import { zipSync } from "fflate";
 import { expect, test } from "vitest";
-import { items } from "../../src/import/entries";
-import type { Export } from "../../src/import/item";
-import { read } from "../../src/import/read";
-import { columns, type Table } from "../../src/import/table";
-import { bytes, utf16 } from "./files";
+import type { ParsedExport } from "../../src/import/item";
+import { parseExportFile } from "../../src/import/parse";
+import { type CsvTable, guessColumnKinds } from "../../src/import/table";
+import { tableToItems } from "../../src/import/table-items";
+import { bytes, utf16 } from "./fixtures";
 
-const exported = (file: object): Export => read(bytes(JSON.stringify(file))) as Export;
+const parseAsJson = (file: object): ParsedExport => parseExportFile(bytes(JSON.stringify(file))) as ParsedExport;
 
 function fromTable(content: Uint8Array) {
-  const table = read(content) as Table;
-  return items(table, columns(table));
+  const table = parseExportFile(content) as CsvTable;
+  return tableToItems(table, guessColumnKinds(table));
 }
 
 test("Enpass's JSON keeps folders, and leaves out what is in the trash", () => {
@@ -38,7 +38,7 @@ test("Enpass's JSON keeps folders, and leaves out what is in the trash", () => {
     { uuid: "f1", title: "Home", parent_uuid: "" },
     { uuid: "f2", title: "Web", parent_uuid: "f1" },
   ];
-  expect(exported({ folders, items: [shop, { title: "Gone", trashed: 1, fields: [] }] })).toEqual({
+  expect(parseAsJson({ folders, items: [shop, { title: "Gone", trashed: 1, fields: [] }] })).toEqual({
     product: "Enpass",
     items: [
       {
@@ -54,29 +54,29 @@ test("Enpass's JSON keeps folders, and leaves out what is in the trash", () => {
         },
       },
     ],
-    left: [{ name: "Gone", why: "Deleted before the export" }],
-    parts: [{ name: "Shop: bill.pdf", why: "Attached files" }],
+    skipped: [{ name: "Gone", reason: "Deleted before the export" }],
+    skippedParts: [{ name: "Shop: bill.pdf", reason: "Attached files" }],
   });
 });
 
 test("Bitwarden's trash and passkeys are named", () => {
   const login = { username: "ann", password: "pw", fido2Credentials: [{}] };
-  const found = exported({
+  const result = parseAsJson({
     items: [
       { name: "Shop", login },
       { name: "Gone", login, deletedDate: "2026-01-01" },
     ],
   });
-  expect(found.items.map(({ name }) => name)).toEqual(["Shop"]);
-  expect(found.left).toEqual([{ name: "Gone", why: "Deleted before the export" }]);
-  expect(found.parts).toEqual([{ name: "Shop", why: "Passkeys" }]);
+  expect(result.items.map(({ name }) => name)).toEqual(["Shop"]);
+  expect(result.skipped).toEqual([{ name: "Gone", reason: "Deleted before the export" }]);
+  expect(result.skippedParts).toEqual([{ name: "Shop", reason: "Passkeys" }]);
 });
 
 test("Bitwarden's archive with attached files is read", () => {
   const data = bytes(JSON.stringify({ items: [{ name: "Shop", login: { password: "pw" } }] }));
-  const found = read(zipSync({ "data.json": data, "attachments/i1/bill.pdf": bytes("a") })) as Export;
-  expect(found.items[0]?.values).toEqual({ password: "pw" });
-  expect(found.parts).toEqual([{ name: "bill.pdf", why: "Attached files" }]);
+  const result = parseExportFile(zipSync({ "data.json": data, "attachments/i1/bill.pdf": bytes("a") })) as ParsedExport;
+  expect(result.items[0]?.values).toEqual({ password: "pw" });
+  expect(result.skippedParts).toEqual([{ name: "bill.pdf", reason: "Attached files" }]);
 });
 
 test("Proton Pass's archive keeps vaults, cards and own fields", () => {
@@ -98,8 +98,8 @@ test("Proton Pass's archive keeps vaults, cards and own fields", () => {
   const card = { cardholderName: "Ann", number: "4111", cardType: 0 };
   const list = [entry("Shop", login), entry("Card", card), entry("Gone", login, 2)];
   const data = { version: "1", encrypted: false, vaults: { a: { name: "Personal", items: list } } };
-  const found = read(zipSync({ "Proton Pass/data.json": bytes(JSON.stringify(data)) })) as Export;
-  expect(found.items).toEqual([
+  const result = parseExportFile(zipSync({ "Proton Pass/data.json": bytes(JSON.stringify(data)) })) as ParsedExport;
+  expect(result.items).toEqual([
     {
       folders: ["Personal"],
       name: "Shop",
@@ -118,7 +118,7 @@ test("Proton Pass's archive keeps vaults, cards and own fields", () => {
       values: { cardholderName: "Ann", number: "4111", cardType: "0", PIN: "1" },
     },
   ]);
-  expect(found.left).toEqual([{ name: "Gone", why: "Deleted before the export" }]);
+  expect(result.skipped).toEqual([{ name: "Gone", reason: "Deleted before the export" }]);
 });
 
 test("Keeper's JSON keeps folders and own fields", () => {
@@ -133,7 +133,7 @@ test("Keeper's JSON keeps folders and own fields", () => {
     custom_fields,
     folders,
   };
-  expect(exported({ shared_folders: [], records: [record] }).items).toEqual([
+  expect(parseAsJson({ shared_folders: [], records: [record] }).items).toEqual([
     {
       folders: ["Team", "Web", "Shops"],
       name: "Shop",
@@ -153,10 +153,10 @@ test("KeePassXC's table leaves out the recycle bin, in any language", () => {
   const head = '"Group","Title","Username","Password","URL","Notes","TOTP","Icon","Last Modified","Created"\n';
   const row = (group: string, title: string) =>
     `"${group}","${title}","ann","a\\b""c"",;","","","","0","2026","2026"\n`;
-  const found = fromTable(bytes(head + row("Passwords/Web", "Shop") + row("Passwords/Papierkorb", "Gone")));
-  expect(found).toEqual({
+  const result = fromTable(bytes(head + row("Passwords/Web", "Shop") + row("Passwords/Papierkorb", "Gone")));
+  expect(result).toEqual({
     items: [{ folders: ["Web"], name: "Shop", values: { username: "ann", password: 'a\\b"c",;' } }],
-    left: [{ name: "Gone", why: "Deleted before the export" }],
+    skipped: [{ name: "Gone", reason: "Deleted before the export" }],
   });
 });
 
@@ -164,18 +164,22 @@ test("KeePass's references to the passwords of other entries are resolved, or na
   const entry = (uuid: string, title: string, password: string) =>
     `<Entry><UUID>${btoa(uuid)}</UUID><String><Key>Title</Key><Value>${title}</Value></String>` +
     `<String><Key>Password</Key><Value>${password}</Value></String></Entry>`;
-  const to = (uuid: string) => `{REF:P@I:${[...uuid].map((each) => each.charCodeAt(0).toString(16)).join("")}}`;
+  const referenceTo = (uuid: string) =>
+    `{REF:P@I:${[...uuid].map((char) => char.charCodeAt(0).toString(16)).join("")}}`;
   const [a, b, c] = ["a".repeat(16), "b".repeat(16), "c".repeat(16)] as [string, string, string];
-  const entries = entry(a, "Shop", "secret") + entry(b, "Twin", to(a)) + entry(c, "Lost", to("d".repeat(16)));
-  const found = read(bytes(`<KeePassFile><Root><Group>${entries}</Group></Root></KeePassFile>`)) as Export;
-  expect(found.items.map(({ name, values }) => [name, values.password])).toEqual([
+  const entries =
+    entry(a, "Shop", "secret") + entry(b, "Twin", referenceTo(a)) + entry(c, "Lost", referenceTo("d".repeat(16)));
+  const result = parseExportFile(
+    bytes(`<KeePassFile><Root><Group>${entries}</Group></Root></KeePassFile>`),
+  ) as ParsedExport;
+  expect(result.items.map(({ name, values }) => [name, values.password])).toEqual([
     ["Shop", "secret"],
     ["Twin", "secret"],
   ]);
-  const why = "The password refers to an entry that is not found";
-  expect(found.left).toEqual([{ name: "Lost", why }]);
-  const table = `"Group","Title","Username","Password","URL","Notes"\n"Passwords","Twin","ann","${to(a)}","",""\n`;
-  expect(fromTable(bytes(table))).toEqual({ items: [], left: [{ name: "Twin", why }] });
+  const reason = "The password refers to an entry that is not found";
+  expect(result.skipped).toEqual([{ name: "Lost", reason }]);
+  const table = `"Group","Title","Username","Password","URL","Notes"\n"Passwords","Twin","ann","${referenceTo(a)}","",""\n`;
+  expect(fromTable(bytes(table))).toEqual({ items: [], skipped: [{ name: "Twin", reason }] });
 });
 
 test("Enpass's table has labels beside the values", () => {
@@ -214,17 +218,17 @@ test("NordPass's lists become fields", () => {
 
 test("LastPass's way of writing & is put right, unless the user says no", () => {
   const text = "url,username,password,totp,extra,name,grouping,fav\nhttp://sn,,a&amp;b&lt;,,note,Memo,Web\\Shops,0\n";
-  const table = read(bytes(text)) as Table;
-  const values = (escaped: boolean) => items({ ...table, escaped }, columns(table)).items[0]?.values;
+  const table = parseExportFile(bytes(text)) as CsvTable;
+  const values = (escaped: boolean) => tableToItems({ ...table, escaped }, guessColumnKinds(table)).items[0]?.values;
   expect(table.escaped).toBe(true);
   expect(values(true)).toEqual({ password: "a&b<", notes: "note" });
   expect(values(false)?.password).toBe("a&amp;b&lt;");
-  expect((read(bytes("name,username,password\nA,ann,a&amp;b\n")) as Table).escaped).toBe(false);
+  expect((parseExportFile(bytes("name,username,password\nA,ann,a&amp;b\n")) as CsvTable).escaped).toBe(false);
 });
 
-// The headings of products, and entries whose passwords are hard to write in a table.
+// Each product's CSV header, and passwords that need quoting or escaping.
 
-const HEADINGS = {
+const HEADERS = {
   Bitwarden: "folder,favorite,type,name,notes,fields,reprompt,login_uri,login_username,login_password,login_totp",
   KeePassXC: "Group,Title,Username,Password,URL,Notes,TOTP,Icon,Last Modified,Created",
   "1Password": "Title,Url,Username,Password,OTPAuth,Favorite,Archived,Tags,Notes",
@@ -250,39 +254,35 @@ const PASSWORDS = [
 
 const cell = (text: string): string => (/["\t,;|\r\n]|^ | $/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
 
-function written(heading: string, separator = ",", end = "\n"): string {
-  const names = heading.split(",");
-  const rows = PASSWORDS.map((password, number) =>
+function toCsv(header: string, separator = ",", end = "\n"): string {
+  const names = header.split(",");
+  const rows = PASSWORDS.map((password, index) =>
     names.map((name) => {
       if (/^(login_)?(password|pwd)$/i.test(name)) return password;
-      return /^(name|title|url|login_uri)$/i.test(name)
-        ? `site${number}`
-        : /note|extra/i.test(name)
-          ? "two\nlines"
-          : "";
+      return /^(name|title|url|login_uri)$/i.test(name) ? `site${index}` : /note|extra/i.test(name) ? "two\nlines" : "";
     }),
   );
   return [names, ...rows].map((row) => row.map(cell).join(separator) + end).join("");
 }
 
-const FORMS: [string, (heading: string) => Uint8Array][] = [
-  ["as it is", (heading) => bytes(written(heading))],
-  ["with the line ends of Windows", (heading) => bytes(written(heading, ",", "\r\n"))],
-  ["with those of old Macs", (heading) => bytes(written(heading, ",", "\r"))],
-  ["with semicolons", (heading) => bytes(written(heading, ";"))],
-  ["with tabs, in UTF-16", (heading) => utf16(written(heading, "\t", "\r\n"), true, true)],
-  ["with a byte order mark", (heading) => bytes(`\uFEFF${written(heading)}`)],
-  ["with a title and empty lines", (heading) => bytes(`My passwords\n\n${written(heading, ",", "\n,,,\n\n")}`)],
-  ["with Excel's line about the separator", (heading) => bytes(`sep=;\r\n${written(heading, ";", "\r\n")}`)],
+const VARIANTS: [string, (header: string) => Uint8Array][] = [
+  ["as it is", (header) => bytes(toCsv(header))],
+  ["with the line ends of Windows", (header) => bytes(toCsv(header, ",", "\r\n"))],
+  ["with those of old Macs", (header) => bytes(toCsv(header, ",", "\r"))],
+  ["with semicolons", (header) => bytes(toCsv(header, ";"))],
+  ["with tabs, in UTF-16", (header) => utf16(toCsv(header, "\t", "\r\n"), true, true)],
+  ["with a byte order mark", (header) => bytes(`\uFEFF${toCsv(header)}`)],
+  ["with a title and empty lines", (header) => bytes(`My passwords\n\n${toCsv(header, ",", "\n,,,\n\n")}`)],
+  ["with Excel's line about the separator", (header) => bytes(`sep=;\r\n${toCsv(header, ";", "\r\n")}`)],
 ];
 
-test.each(Object.entries(HEADINGS))("%s's table keeps every password, however it was saved", (_, heading) => {
-  for (const [form, save] of FORMS) {
-    const { items, left } = fromTable(save(heading));
+test.each(Object.entries(HEADERS))("%s's table keeps every password, however it was saved", (_, header) => {
+  for (const [variant, save] of VARIANTS) {
+    const { items, skipped } = fromTable(save(header));
     expect(
       items.map(({ values }) => values.password),
-      form,
+      variant,
     ).toEqual(PASSWORDS);
-    expect(left, form).toEqual([]);
+    expect(skipped, variant).toEqual([]);
   }
 });

@@ -1,17 +1,17 @@
-// Tables as the products write them, and as people and spreadsheets save them again.
+// CSV files as products export them, and as users and spreadsheets re-save them.
 
 import { expect, test } from "vitest";
-import { items } from "../../src/import/entries";
-import { read } from "../../src/import/read";
-import { columns, type Table } from "../../src/import/table";
-import { bytes } from "./files";
+import { parseExportFile } from "../../src/import/parse";
+import { type CsvTable, guessColumnKinds } from "../../src/import/table";
+import { tableToItems } from "../../src/import/table-items";
+import { bytes } from "./fixtures";
 
-function from(text: string) {
-  const table = read(bytes(text)) as Table;
-  return items(table, columns(table));
+function importCsv(text: string) {
+  const table = parseExportFile(bytes(text)) as CsvTable;
+  return tableToItems(table, guessColumnKinds(table));
 }
 
-const passwords = (text: string) => from(text).items.map(({ name, values }) => [name, values.password]);
+const passwords = (text: string) => importCsv(text).items.map(({ name, values }) => [name, values.password]);
 
 test("lines can end in different ways, also within a cell", () => {
   const text =
@@ -22,7 +22,7 @@ test("lines can end in different ways, also within a cell", () => {
     ["Shop", 'p"w,2'],
     ["Bank", "pw3"],
   ]);
-  expect(from(text).items[1]?.values.notes).toBe("one\r\ntwo\nthree");
+  expect(importCsv(text).items[1]?.values.notes).toBe("one\r\ntwo\nthree");
 });
 
 const KEEPASS = '"Account","Login Name","Password","Web Site","Comments"\r\n';
@@ -48,7 +48,7 @@ test.each([
   ["Passwords,,,,\nLogin Name,Account,Password,Web Site,Comments\nann,Shop,a\\\\b,,\n"],
   [`${KEEPASS}"Shop","ann","x\\y\\""""","",""\r\n`],
 ])("an export of KeePass that a spreadsheet has damaged is refused: %j", (text) => {
-  expect(() => read(bytes(text))).toThrow(/again/);
+  expect(() => parseExportFile(bytes(text))).toThrow(/again/);
 });
 
 test("a space after each separator is none of the password", () => {
@@ -71,7 +71,7 @@ test("Keeper's table has no heading, and own fields at the end", () => {
   const text =
     "Home\\Web,Shop,ann,pw1,https://shop.example,,\n" +
     ",Mail,ann,pw2,mail.example,a note,Team#edit,API Key,5555,TFC:Keeper,otpauth://totp/x?secret=AA\n";
-  expect(from(text).items).toEqual([
+  expect(importCsv(text).items).toEqual([
     {
       folders: ["Home", "Web"],
       name: "Shop",
@@ -93,17 +93,17 @@ test("Keeper's table has no heading, and own fields at the end", () => {
 });
 
 test("of another table without a heading, nothing is imported until the columns are assigned", () => {
-  const table = read(bytes("Shop;ann;pw1\nMail;ann;pw2\n")) as Table;
-  expect(columns(table)).toEqual(["", "", ""]);
-  expect(items(table, ["name", "username", "password"]).items.map(({ values }) => values.password)).toEqual([
+  const table = parseExportFile(bytes("Shop;ann;pw1\nMail;ann;pw2\n")) as CsvTable;
+  expect(guessColumnKinds(table)).toEqual(["", "", ""]);
+  expect(tableToItems(table, ["name", "username", "password"]).items.map(({ values }) => values.password)).toEqual([
     "pw1",
     "pw2",
   ]);
 });
 
 test("an entry that contains words of a heading is none", () => {
-  expect((read(bytes("Login,ann@mail.example,password\nShop,ann,pw\n")) as Table).heading).toBe(-1);
-  expect((read(bytes("Shop,ann,pw\nname,username,password\n")) as Table).heading).toBe(-1);
+  expect((parseExportFile(bytes("Login,ann@mail.example,password\nShop,ann,pw\n")) as CsvTable).headerIndex).toBe(-1);
+  expect((parseExportFile(bytes("Shop,ann,pw\nname,username,password\n")) as CsvTable).headerIndex).toBe(-1);
 });
 
 test("a title and empty lines can be above the heading", () => {
@@ -111,11 +111,11 @@ test("a title and empty lines can be above the heading", () => {
 });
 
 test("a line whose cells are not those of the heading is named, and not imported", () => {
-  expect(from("name,username,password,url\nShop,ann,a,b,https://shop\nMail,ann\nBank,ann,pw\n")).toMatchObject({
+  expect(importCsv("name,username,password,url\nShop,ann,a,b,https://shop\nMail,ann\nBank,ann,pw\n")).toMatchObject({
     items: [{ name: "Bank", values: { password: "pw" } }],
-    left: [
-      { name: "Shop (line 2)", why: "The line has more cells than the heading" },
-      { name: "Mail (line 3)", why: "The line ends before the password" },
+    skipped: [
+      { name: "Shop (line 2)", reason: "The line has more cells than the heading" },
+      { name: "Mail (line 3)", reason: "The line ends before the password" },
     ],
   });
 });
@@ -129,6 +129,6 @@ test("a password keeps its spaces, and a quotation mark within it", () => {
 });
 
 test("quotation marks that can mean several things are refused with their line", () => {
-  expect(() => read(bytes('name,username,password\nA,ann,pw\nB,ann,"a"b"\n'))).toThrow(/line 3/);
-  expect(() => read(bytes('name,username,password\nA,ann,"pw\nB,ann,b\n'))).toThrow(/line 2/);
+  expect(() => parseExportFile(bytes('name,username,password\nA,ann,pw\nB,ann,"a"b"\n'))).toThrow(/line 3/);
+  expect(() => parseExportFile(bytes('name,username,password\nA,ann,"pw\nB,ann,b\n'))).toThrow(/line 2/);
 });

@@ -1,0 +1,74 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { encodePath, post } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { NewPasswordField } from "../components/new-password-field";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { showToast } from "../components/toast";
+import { changePasswordPath, type UserpassAccount } from "../identity/userpass";
+
+interface Props {
+  login: UserpassAccount;
+  onChanged: () => void;
+}
+
+/** Renders the form with which users change their own userpass password. */
+export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
+  const [currentPassword, setCurrentPassword] = useState("");
+  const [newPassword, setNewPassword] = useState("");
+  const [revokeOthers, setRevokeOthers] = useState(true);
+  const path = changePasswordPath(login);
+  const may = useQuery(() => fetchCapabilities(path), []);
+  const changePassword = async (): Promise<void> => {
+    await post(encodePath(path), {
+      password: currentPassword,
+      new_password: newPassword,
+      keep_sessions: !revokeOthers,
+    });
+    setCurrentPassword("");
+    setNewPassword("");
+    showToast("Your password is changed.");
+    onChanged();
+  };
+  return (
+    <Card title="Password">
+      <QueryResult query={may}>
+        {(may) =>
+          may(path, "update") ? (
+            <Form action={changePassword} submitLabel="Change the password">
+              <input
+                type="text"
+                class="unseen"
+                autocomplete="username"
+                readOnly
+                tabIndex={-1}
+                aria-hidden="true"
+                value={login.name}
+              />
+              <Field
+                label="Present password"
+                type="password"
+                autocomplete="current-password"
+                required
+                value={currentPassword}
+                onValueChange={setCurrentPassword}
+              />
+              <NewPasswordField label="New password" value={newPassword} onValueChange={setNewPassword} />
+              <Checkbox label="Log out my other devices" checked={revokeOthers} onChange={setRevokeOthers} />
+            </Form>
+          ) : (
+            <p>
+              You may not change your password yet. Whoever manages this server can allow it: with the button{" "}
+              <strong>New password</strong>, on your page under <strong>People</strong>.
+            </p>
+          )
+        }
+      </QueryResult>
+    </Card>
+  );
+}

@@ -1,0 +1,151 @@
+import { Smartphone } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { post } from "../api";
+import { Card } from "../components/card";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { showToast } from "../components/toast";
+import { MfaBadge } from "../identity/mfa";
+import { type TotpKey, TotpKeyDisplay, totpSecretOf } from "../identity/totp-key";
+import { useUnsavedChangesWarning } from "../router";
+import { fetchOwnMfaStatus, MFA_SELF_PATH, type OwnMfaStatus } from "./mfa-api";
+import { RecoveryCodes } from "./recovery-codes";
+
+interface NewCodes {
+  recovery_codes: string[];
+}
+
+/** Shows whether the user's logins need a code, and lets the user change that. */
+export function MfaSettingsCard(): JSX.Element | null {
+  const { value: status, reload } = useQuery(fetchOwnMfaStatus, []);
+  if (!status) return null;
+  return (
+    <Card title="Two-factor authentication" actions={<MfaBadge status={status} />}>
+      <p>{describeMfaStatus(status)}</p>
+      {status.available ? (
+        <div class="buttons">
+          <DialogButton label={status.enabled ? "Replace the app" : "Set up an app"} icon={Smartphone}>
+            {(close) => <SetUpAuthenticator replaces={status.enabled} onChanged={reload} onClose={close} />}
+          </DialogButton>
+          {status.enabled ? (
+            <DialogButton label="New recovery codes">
+              {(close) => <RegenerateRecoveryCodes onChanged={reload} onClose={close} />}
+            </DialogButton>
+          ) : null}
+          {status.enabled && !status.required ? (
+            <DialogButton label="Turn off" heading="Turn off two-factor authentication">
+              {(close) => <DisableMfaForm onChanged={reload} onClose={close} />}
+            </DialogButton>
+          ) : null}
+        </div>
+      ) : null}
+    </Card>
+  );
+}
+
+function describeMfaStatus({
+  enabled,
+  available,
+  unavailable_reason: reason,
+  recovery_codes_remaining: remaining,
+}: OwnMfaStatus): string {
+  if (!available) return `You cannot change this here: ${reason}.`;
+  if (!enabled)
+    return "Require a code from an authenticator app at every login, so that your password alone is not enough.";
+  const codes = remaining === 1 ? "1 unused recovery code" : `${remaining || "no"} unused recovery codes`;
+  return `Your logins need a code from your authenticator app. You have ${codes}.`;
+}
+
+interface DialogProps {
+  onChanged: () => void;
+  onClose: () => void;
+}
+
+function CurrentCodeField(props: { value: string; onValueChange: (code: string) => void }): JSX.Element {
+  return <Field label="Code from your current app, or a recovery code" required {...props} />;
+}
+
+/** Generates a TOTP key, has the user confirm it with a code, and then shows the new recovery codes. */
+function SetUpAuthenticator({ replaces, onChanged, onClose }: DialogProps & { replaces: boolean }): JSX.Element {
+  const key = useQuery(() => post<TotpKey>(`${MFA_SELF_PATH}/generate`), []);
+  const [codes, setCodes] = useState<string[] | null>(null);
+  if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
+  const handleEnabled = ({ recovery_codes: created }: NewCodes): void => {
+    showToast("From now on, your logins ask for a code.");
+    setCodes(created);
+    onChanged();
+  };
+  return (
+    <QueryResult query={key}>
+      {(totpKey) => <ConfirmKey totpKey={totpKey} replaces={replaces} onEnabled={handleEnabled} />}
+    </QueryResult>
+  );
+}
+
+/** Shows a new TOTP key and enables it once the user enters a valid code. Replacing a key also needs a current code. */
+function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; onEnabled: (codes: NewCodes) => void }): JSX.Element {
+  const { totpKey, replaces, onEnabled } = props;
+  const [code, setCode] = useState("");
+  const [currentCode, setCurrentCode] = useState("");
+  useUnsavedChangesWarning(true, "Close this without entering a code? Then nothing changes for your logins.");
+  const enable = async (): Promise<void> =>
+    onEnabled(
+      await post<NewCodes>(`${MFA_SELF_PATH}/enable`, { key: totpSecretOf(totpKey), code, current_code: currentCode }),
+    );
+  return (
+    <Form action={enable} submitLabel="Done">
+      <p>
+        Scan this with the app, such as Aegis or Google Authenticator, or <a href={totpKey.url}>open it there</a> on
+        this phone.
+      </p>
+      <TotpKeyDisplay totpKey={totpKey} />
+      <Field
+        label="Code that the app shows"
+        required
+        autocomplete="one-time-code"
+        inputMode="numeric"
+        value={code}
+        onValueChange={setCode}
+      />
+      {replaces ? <CurrentCodeField value={currentCode} onValueChange={setCurrentCode} /> : null}
+    </Form>
+  );
+}
+
+/** Replaces the user's recovery codes, given a current code, and shows the new ones. */
+function RegenerateRecoveryCodes({ onChanged, onClose }: DialogProps): JSX.Element {
+  const [currentCode, setCurrentCode] = useState("");
+  const [codes, setCodes] = useState<string[] | null>(null);
+  if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
+  const renew = async (): Promise<void> => {
+    setCodes((await post<NewCodes>(`${MFA_SELF_PATH}/recovery-codes`, { current_code: currentCode })).recovery_codes);
+    onChanged();
+  };
+  return (
+    <Form action={renew} submitLabel="Generate codes" onCancel={onClose}>
+      <p>Your previous recovery codes will stop working.</p>
+      <CurrentCodeField value={currentCode} onValueChange={setCurrentCode} />
+    </Form>
+  );
+}
+
+/** Disables the user's MFA, given a current code. */
+function DisableMfaForm({ onChanged, onClose }: DialogProps): JSX.Element {
+  const [currentCode, setCurrentCode] = useState("");
+  const disable = async (): Promise<void> => {
+    await post(`${MFA_SELF_PATH}/disable`, { current_code: currentCode });
+    showToast("Two-factor authentication is off.");
+    onClose();
+    onChanged();
+  };
+  return (
+    <Form action={disable} submitLabel="Turn it off" danger onCancel={onClose}>
+      <p>Afterwards, anyone who knows your password can log in as you.</p>
+      <CurrentCodeField value={currentCode} onValueChange={setCurrentCode} />
+    </Form>
+  );
+}

@@ -1,0 +1,52 @@
+// Copies secrets, and clears the clipboard after a while.
+
+import { showToast } from "./toast";
+
+const CLEAR_AFTER_SECONDS = 30;
+let clearTimer = 0;
+
+/**
+ * Write text to the clipboard. Falls back to `execCommand` outside secure contexts, which lack `navigator.clipboard`.
+ */
+async function writeClipboard(content: string | Promise<string>): Promise<void> {
+  if (navigator.clipboard && typeof content !== "string") {
+    // Safari rejects text that arrives after the click handler returns, but accepts a promise of it.
+    const text = content.then((resolved) => new Blob([resolved], { type: "text/plain" }));
+    return navigator.clipboard.write([new ClipboardItem({ "text/plain": text })]);
+  }
+  const text = await content;
+  if (navigator.clipboard) return navigator.clipboard.writeText(text);
+  const handleCopy = (event: ClipboardEvent): void => {
+    event.preventDefault();
+    event.clipboardData?.setData("text/plain", text);
+  };
+  document.addEventListener("copy", handleCopy);
+  getSelection()?.selectAllChildren(document.body); // some browsers copy nothing without a selection
+  const succeeded = document.execCommand("copy");
+  getSelection()?.removeAllRanges();
+  document.removeEventListener("copy", handleCopy);
+  if (!succeeded) throw new Error("refused");
+}
+
+// Chromium does not clear the clipboard while another window has focus, and other browsers require a user gesture. A
+// failed attempt is retried on the next of these events.
+const RETRY_EVENTS = ["focus", "click", "keydown"];
+const retryOnInteraction = (): void => RETRY_EVENTS.forEach((eventName) => addEventListener(eventName, clearClipboard));
+const cancelRetry = (): void => RETRY_EVENTS.forEach((eventName) => removeEventListener(eventName, clearClipboard));
+const clearClipboard = (): void => void writeClipboard("").then(cancelRetry, retryOnInteraction);
+
+/** Copy text, show a toast that names it by `label`, and schedule clearing the clipboard. Rejects if `text` rejects. */
+export async function copyToClipboard(text: string | Promise<string>, label: string | (() => string)): Promise<void> {
+  cancelRetry();
+  try {
+    await writeClipboard(text);
+  } catch {
+    await text;
+    return showToast("Your browser did not allow this. Show the value, and copy it yourself.");
+  }
+  showToast(
+    `Copied ${typeof label === "string" ? label : label()}. The clipboard is cleared after ${CLEAR_AFTER_SECONDS} seconds.`,
+  );
+  clearTimeout(clearTimer);
+  clearTimer = window.setTimeout(clearClipboard, CLEAR_AFTER_SECONDS * 1000);
+}

@@ -1,0 +1,51 @@
+import { X } from "lucide-preact";
+import type { ComponentChildren, JSX } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { unsavedChangesPrompt } from "../router";
+import { session } from "../session";
+import { Button } from "./button";
+
+interface Props {
+  title: string;
+  onClose: () => void;
+  children: ComponentChildren;
+}
+
+/**
+ * Renders a modal dialog, which is open while mounted. Escape and the close button call `onClose`, after confirmation
+ * if the dialog has unsaved changes.
+ */
+export function Dialog({ title, onClose, children }: Props): JSX.Element {
+  const elementRef = useRef<HTMLDialogElement>(null);
+  const [promptOnOpen] = useState(unsavedChangesPrompt); // closing does not discard changes on the page behind
+  const handleClose = (): void => {
+    if (!session.token) return;
+    const prompt = unsavedChangesPrompt();
+    if (prompt === promptOnOpen || confirm(prompt)) onClose();
+    else elementRef.current?.showModal(); // browsers do not let us cancel a second Escape
+  };
+  useLayoutEffect(() => {
+    const previousFocus = document.activeElement;
+    elementRef.current?.showModal();
+    elementRef.current?.focus(); // an `autofocus` field takes the focus afterwards
+    // Hide the dialog while logged out, because it would block the login form.
+    const unsubscribe = session.subscribe(() => {
+      if (!session.token) elementRef.current?.close();
+      else if (!elementRef.current?.open) elementRef.current?.showModal();
+    });
+    return () => {
+      unsubscribe();
+      // The page is inert until the dialog is gone.
+      queueMicrotask(() => (previousFocus as HTMLElement | null)?.focus());
+    };
+  }, []);
+  return (
+    <dialog ref={elementRef} tabIndex={-1} aria-label={title} onClose={handleClose}>
+      <header>
+        <h2>{title}</h2>
+        <Button label="Close" icon={X} iconOnly kind="bare" onClick={() => elementRef.current?.close()} />
+      </header>
+      {children}
+    </dialog>
+  );
+}

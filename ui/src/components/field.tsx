@@ -1,0 +1,65 @@
+import type { JSX } from "preact";
+import { useEffect, useId, useRef } from "preact/hooks";
+
+export interface FieldProps extends Omit<JSX.InputHTMLAttributes, "label"> {
+  label: string;
+  hint?: string;
+  multiline?: boolean;
+  /** The range of text to select and scroll to on mount. */
+  initialSelection?: [number, number] | null;
+  /** Omit it to read the field by `name` on submit, which also works when autofill fires no input event. */
+  onValueChange?: (text: string) => void;
+}
+
+/** Select a range in a textarea and scroll it into view, which browsers do not do automatically. */
+function selectAndScroll(field: HTMLTextAreaElement, [start, end]: [number, number]): void {
+  field.setSelectionRange(start, end);
+  const countLines = (text: string): number => text.split("\n").length;
+  const fraction = countLines(field.value.slice(0, start)) / countLines(field.value);
+  field.scrollTop = fraction * field.scrollHeight - field.clientHeight / 2;
+}
+
+/** Renders a labelled text input, or a textarea if `multiline`, with an optional hint. */
+export function Field({
+  label,
+  hint,
+  multiline,
+  onValueChange,
+  autofocus,
+  size,
+  initialSelection,
+  ...rest
+}: FieldProps): JSX.Element {
+  const id = useId();
+  const elementRef = useRef<HTMLInputElement & HTMLTextAreaElement>(null);
+  useEffect(() => {
+    if (autofocus || initialSelection) elementRef.current?.focus();
+    if (initialSelection && elementRef.current) selectAndScroll(elementRef.current, initialSelection);
+  }, []);
+  const inputProps = {
+    autocomplete: "off",
+    autocapitalize: "off", // phones would alter passwords and names
+    autocorrect: "off",
+    spellcheck: false,
+    ...rest,
+    id,
+    ref: elementRef,
+    "aria-describedby": hint ? `${id}-hint` : undefined,
+    onInput: (event: Event) => onValueChange?.((event.target as HTMLInputElement).value),
+  };
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {multiline ? (
+        <textarea {...(inputProps as JSX.TextareaHTMLAttributes)} rows={Number(size ?? 3)} />
+      ) : (
+        <input {...(inputProps as JSX.InputHTMLAttributes)} />
+      )}
+      {hint ? (
+        <small id={`${id}-hint`} class="quiet">
+          {hint}
+        </small>
+      ) : null}
+    </div>
+  );
+}

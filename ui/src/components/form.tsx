@@ -1,0 +1,93 @@
+import type { LucideIcon } from "lucide-preact";
+import type { ComponentChildren, JSX } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { reloadIfForbidden } from "../capabilities";
+import { session } from "../session";
+import { Button } from "./button";
+import { ErrorMessage } from "./error-message";
+
+interface Props {
+  /** Called on submit with the values of the named fields. */
+  action: (fields: FormData) => Promise<unknown>;
+  submitLabel: string;
+  danger?: boolean;
+  /** Style the submit button as a secondary action. */
+  secondary?: boolean;
+  /** Hide the submit button, for example because the token lacks the capability. */
+  hideSubmit?: boolean;
+  /** If set, the form has a cancel button. */
+  onCancel?: () => void;
+  cancelLabel?: string;
+  /** Additional buttons, which share the form's busy state and error display. */
+  extraActions?: { label: string; icon?: LucideIcon; action: () => Promise<unknown> }[];
+  children?: ComponentChildren;
+}
+
+/** Renders a form that disables its buttons while `action` runs, and shows its error until the next input. */
+export function Form(props: Props): JSX.Element {
+  const {
+    action,
+    submitLabel,
+    danger,
+    secondary,
+    hideSubmit,
+    onCancel,
+    cancelLabel = "Cancel",
+    extraActions = [],
+    children,
+  } = props;
+  const [error, setError] = useState<Error | null>(null);
+  const [busy, setBusy] = useState(false);
+  const [isDirty, setIsDirty] = useState(false);
+  const lastError = useRef<unknown>(null);
+  useEffect(() => () => reloadIfForbidden(lastError.current), []); // on unmount, after the user has seen the error
+  useEffect(() => session.subscribe(() => setError(null)), []); // the error may not apply after a new login
+  const run = async (task: () => Promise<unknown>): Promise<void> => {
+    setBusy(true);
+    setError(null);
+    try {
+      await task();
+      setIsDirty(false);
+    } catch (caught) {
+      lastError.current = caught;
+      setError(caught as Error);
+    } finally {
+      setBusy(false);
+    }
+  };
+  const handleSubmit = (event: Event): void => {
+    event.preventDefault();
+    const fields = new FormData(event.currentTarget as HTMLFormElement);
+    void run(() => action(fields));
+  };
+  const handleInput = (): void => {
+    setError(null);
+    setIsDirty(true);
+  };
+  return (
+    <form onSubmit={handleSubmit} onInput={handleInput} data-typed={isDirty || undefined}>
+      {children}
+      <ErrorMessage error={error} />
+      {hideSubmit && !onCancel ? null : (
+        <div class="buttons">
+          {hideSubmit ? null : (
+            <button class={danger ? "danger" : secondary ? "" : "main"} disabled={busy}>
+              {submitLabel}
+            </button>
+          )}
+          {onCancel ? <Button label={cancelLabel} onClick={onCancel} /> : null}
+          {extraActions.map(({ label, icon, action }) => (
+            <Button
+              key={label}
+              label={label}
+              icon={icon}
+              kind="bare"
+              disabled={busy}
+              onClick={() => void run(action)}
+            />
+          ))}
+        </div>
+      )}
+    </form>
+  );
+}

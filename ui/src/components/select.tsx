@@ -1,0 +1,26 @@
+import type { JSX } from "preact";
+import { useId } from "preact/hooks";
+
+interface Props {
+  label: string;
+  value: string;
+  /** Pairs of value and label. */
+  options: readonly (readonly [string, string])[];
+  onValueChange: (text: string) => void;
+}
+
+export function Select({ label, value, options, onValueChange }: Props): JSX.Element {
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      <select id={id} value={value} onChange={(event) => onValueChange(event.currentTarget.value)}>
+        {options.map(([optionValue, optionLabel]) => (
+          <option key={optionValue} value={optionValue}>
+            {optionLabel}
+          </option>
+        ))}
+      </select>
+    </div>
+  );
+}

@@ -1,0 +1,112 @@
+import { BadgeCheck, KeyRound, type LucideIcon, Ticket } from "lucide-preact";
+import type { JSX } from "preact";
+import { get, nullOnClientError } from "../api";
+import { Badge } from "../components/badge";
+import { Card } from "../components/card";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { listMounts } from "../engines/mounts";
+import { formatDateTime, formatDuration, secondsUntil } from "../format";
+import { dueForRenewal, listCertificates } from "../pki/certificates-api";
+import { routeHref } from "../router";
+import { EXPIRES_KEY } from "../secrets/custom-metadata";
+import { searchSecrets } from "../secrets/search-api";
+import { session } from "../session";
+
+const DAY_SECONDS = 86_400;
+const WEEK_SECONDS = 7 * DAY_SECONDS;
+
+const LOOKAHEAD_DAYS = 60;
+const MAX_ITEMS = 6;
+const ICONS: Record<string, LucideIcon> = { Certificate: BadgeCheck, Secret: KeyRound };
+
+interface ExpiringItem {
+  name: string;
+  kind: string;
+  expiresAt: string;
+  href: string;
+}
+
+/** List the certificates of all PKI mounts that are due for renewal. */
+async function expiringCertificates(): Promise<ExpiringItem[]> {
+  const byMount = await Promise.all(
+    (await listMounts("secret", "pki")).map(({ path }) => listCertificates(path).catch(() => [])),
+  );
+  return dueForRenewal(byMount.flat()).map(({ name, notAfter }) => ({
+    name,
+    kind: "Certificate",
+    expiresAt: notAfter,
+    href: routeHref("certificates"),
+  }));
+}
+
+/** Return the session's token if it was pasted and expires within a week. Login tokens are renewed automatically. */
+async function expiringToken(): Promise<ExpiringItem[]> {
+  const token = session.hasPastedToken
+    ? await nullOnClientError(get<{ expire_time: string | null }>("auth/token/lookup-self"))
+    : null;
+  return token?.expire_time && secondsUntil(token.expire_time) < WEEK_SECONDS
+    ? [
+        {
+          name: "Your token",
+          kind: "You have to log in again then",
+          expiresAt: token.expire_time,
+          href: routeHref("account"),
+        },
+      ]
+    : [];
+}
+
+/** List the secrets whose `expires` metadata is within LOOKAHEAD_DAYS. */
+async function expiringSecrets(): Promise<ExpiringItem[]> {
+  const hits = await searchSecrets({ expires_within: LOOKAHEAD_DAYS * DAY_SECONDS });
+  return hits.map(({ path, notes }) => ({
+    name: path,
+    kind: "Secret",
+    expiresAt: notes[EXPIRES_KEY] ?? "",
+    href: routeHref("secrets", path),
+  }));
+}
+
+/** Lists the certificates, secrets and token that expire soonest. */
+export function ExpiringCard(): JSX.Element {
+  const query = useQuery(async () => {
+    const items = (await Promise.all([expiringCertificates(), expiringSecrets(), expiringToken()])).flat();
+    return items
+      .filter((item) => secondsUntil(item.expiresAt) < LOOKAHEAD_DAYS * DAY_SECONDS)
+      .sort((a, b) => a.expiresAt.localeCompare(b.expiresAt))
+      .slice(0, MAX_ITEMS);
+  }, []);
+  return (
+    <Card title="What ends soon">
+      <QueryResult query={query}>
+        {(items) =>
+          items.length ? (
+            <ul class="list">
+              {items.map(({ name, kind, expiresAt, href }) => (
+                <ListItem
+                  key={kind + name + expiresAt}
+                  icon={ICONS[kind] ?? Ticket}
+                  name={name}
+                  subtitle={`${kind}, ${formatDateTime(expiresAt)}`}
+                  href={href}
+                >
+                  {secondsUntil(expiresAt) > 0 ? (
+                    <Badge kind={secondsUntil(expiresAt) < WEEK_SECONDS ? "soon" : undefined}>
+                      {formatDuration(secondsUntil(expiresAt))}
+                    </Badge>
+                  ) : (
+                    <Badge kind="bad">expired</Badge>
+                  )}
+                </ListItem>
+              ))}
+            </ul>
+          ) : (
+            <p class="quiet">No certificate or secret has to be renewed soon.</p>
+          )
+        }
+      </QueryResult>
+    </Card>
+  );
+}

@@ -1,0 +1,164 @@
+import { Archive, FileCheck, ScrollText, Server } from "lucide-preact";
+import type { JSX } from "preact";
+import { get, listKeys, nullOnClientError } from "../api";
+import { Badge } from "../components/badge";
+import { Card } from "../components/card";
+import { ListItem, type ListItemProps } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { formatDateTime, formatTimeAgo, secondsUntil } from "../format";
+import { routeHref } from "../router";
+import type { SealStatus } from "./seal-status";
+
+const DAY_SECONDS = 86_400;
+const AUTO_SNAPSHOT_PATH = "sys/storage/raft/snapshot-auto";
+
+interface HealthCheck extends ListItemProps {
+  state: string;
+  kind: "good" | "soon" | "bad";
+}
+
+interface AutopilotState {
+  healthy: boolean;
+  servers?: Record<string, { healthy: boolean }>;
+}
+
+/** Report the server's version and, for a cluster, how many nodes are healthy. */
+async function checkServer(): Promise<HealthCheck> {
+  const [status, nodes] = await Promise.all([
+    get<SealStatus>("sys/seal-status"),
+    nullOnClientError(get<AutopilotState>("sys/storage/raft/autopilot/state")),
+  ]);
+  const servers = Object.values(nodes?.servers ?? {});
+  const healthyCount = servers.filter((node) => node.healthy).length;
+  const allHealthy = healthyCount === servers.length;
+  return {
+    icon: Server,
+    name: `Caveau ${status.caveau_version ?? ""}`,
+    subtitle: servers.length > 1 ? `${healthyCount} of ${servers.length} nodes are healthy` : "Unsealed, and answers",
+    href: nodes ? routeHref("cluster") : undefined,
+    state: allHealthy ? "healthy" : "look",
+    kind: allHealthy ? "good" : "bad",
+  };
+}
+
+/** Report on automated snapshots. Null if the token may not list them or the storage backend has none. */
+async function checkSnapshots(): Promise<HealthCheck | null> {
+  const names = await nullOnClientError(listKeys(`${AUTO_SNAPSHOT_PATH}/config`));
+  if (!names) return null;
+  const check = { icon: Archive, name: "Snapshots", href: routeHref("snapshots") };
+  if (!names.length) return { ...check, subtitle: "None are taken automatically", state: "off", kind: "soon" };
+  const statuses = await Promise.all(
+    names.map((name) =>
+      get<{ last_good_snapshot: string; last_snapshot_error: string }>(
+        `${AUTO_SNAPSHOT_PATH}/status/${encodeURIComponent(name)}`,
+      ),
+    ),
+  );
+  const latest =
+    statuses
+      .map((status) => status.last_good_snapshot)
+      .sort()
+      .at(-1) ?? "";
+  const ageSeconds = -secondsUntil(latest);
+  const failed = statuses.some((status) => status.last_snapshot_error);
+  return {
+    ...check,
+    subtitle:
+      ageSeconds < 3650 * DAY_SECONDS ? `The last one was taken ${formatTimeAgo(latest)}` : "None has been taken yet",
+    state: failed ? "failed" : "on",
+    kind: failed ? "bad" : "good",
+  };
+}
+
+/** Report whether an audit device is enabled. Null if the token may not read that. */
+async function checkAudit(): Promise<HealthCheck | null> {
+  const devices = await nullOnClientError(get<Record<string, unknown>>("sys/audit"));
+  if (!devices) return null;
+  const enabled = Object.keys(devices).length > 0;
+  return {
+    icon: ScrollText,
+    name: "Audit log",
+    href: routeHref("audit"),
+    subtitle: enabled ? "Records every request" : "Nobody can see who has read a secret",
+    state: enabled ? "on" : "off",
+    kind: enabled ? "good" : "soon",
+  };
+}
+
+/** The status of a directory of declarative configuration. */
+interface AppliedDirectory {
+  path: string;
+  state: "waiting" | "same" | "different" | "failing";
+  changes: { name: string }[];
+  deletions: Deletion[];
+  problems: string[];
+}
+
+/** A resource that is no longer declared: when it will be deleted, or why it must be deleted manually. */
+interface Deletion {
+  name: string;
+  deleted_after: string;
+  reason: string;
+}
+
+const MAX_NAMES = 10;
+
+/** Name a directory's undeclared resources or, if there are none, the resources that differ from its files. */
+function describeDrift({ changes, deletions }: AppliedDirectory): string {
+  const labels = deletions.length
+    ? deletions.map(
+        (resource) =>
+          `${resource.name} ${resource.reason ? `(${resource.reason})` : `until ${formatDateTime(resource.deleted_after)}`}`,
+      )
+    : changes.map((resource) => resource.name);
+  const names = labels.slice(0, MAX_NAMES).join(", ") + (labels.length > MAX_NAMES ? ", ..." : "");
+  return deletions.length ? `In no file, and kept: ${names}` : `Not as in these files: ${names}`;
+}
+
+const BADGE_BY_STATE = { waiting: "soon", same: "good", different: "soon", failing: "bad" } as const;
+
+/** Report for each directory of declarative configuration whether the server matches it. */
+async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
+  const status = await nullOnClientError(get<{ folders: AppliedDirectory[] }>("sys/applied/status"));
+  return (status?.folders ?? []).map((directory) => ({
+    icon: FileCheck,
+    name: directory.path,
+    subtitle: {
+      waiting: "The server has not read these files yet",
+      same: "The server is as these files describe it",
+      different: describeDrift(directory),
+      failing: directory.problems.join("; "),
+    }[directory.state],
+    state: directory.state,
+    kind: BADGE_BY_STATE[directory.state],
+  }));
+}
+
+/**
+ * Shows the status of the cluster, snapshots, audit log and declarative configuration, as far as the token can read it.
+ */
+export function HealthCard(): JSX.Element {
+  const query = useQuery(
+    async () =>
+      (await Promise.all([checkServer(), checkSnapshots(), checkAudit(), checkDeclarativeConfig()]))
+        .flat()
+        .filter((check) => check !== null),
+    [],
+  );
+  return (
+    <Card title="This server">
+      <QueryResult query={query}>
+        {(checks) => (
+          <ul class="list">
+            {checks.map(({ state, kind, ...check }) => (
+              <ListItem key={check.name} {...check}>
+                <Badge kind={kind}>{state}</Badge>
+              </ListItem>
+            ))}
+          </ul>
+        )}
+      </QueryResult>
+    </Card>
+  );
+}

@@ -1,0 +1,93 @@
+import type { JSX } from "preact";
+import { listWithInfo, nullOnClientError } from "../api";
+import { Card } from "../components/card";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { formatTimeAgo } from "../format";
+import { routeHref } from "../router";
+import { NoSecrets } from "../secrets/add-secret";
+import type { KvMount } from "../secrets/kv";
+import { MAX_SEARCH_RESULTS, searchSecrets } from "../secrets/search-api";
+
+const MAX_ITEMS = 6;
+
+interface SecretMetadata {
+  updated_time?: string;
+  current_version?: number;
+}
+
+/** `time` is empty if the token may not see it. */
+interface SecretChange {
+  path: string;
+  time: string;
+  version: number;
+}
+
+const withoutTimestamp = (path: string): SecretChange => ({ path, time: "", version: 0 });
+
+/** Without the scan capability, which few policies grant, metadata is listed for at most this many folders. */
+const MAX_FOLDERS = 20;
+
+/**
+ * Fetch when each secret of a mount last changed. `paths` are all its secrets. Empty for KV v1 and very large mounts.
+ */
+async function fetchChanges(kv: KvMount, paths: string[]): Promise<SecretChange[]> {
+  // A scan would return all of them in one response.
+  if (!kv.versioned || !paths.length || paths.length >= MAX_SEARCH_RESULTS) return [];
+  const listChanges = async (folder: string, query?: string): Promise<SecretChange[] | null> => {
+    const response = await nullOnClientError(
+      listWithInfo<SecretMetadata>(kv.encodedApiPath("detailed-metadata", folder), query),
+    );
+    if (!response) return null;
+    return Object.entries(response.key_info ?? {}).flatMap(
+      ([name, { updated_time: time, current_version: version = 0 }]) =>
+        time ? [{ path: kv.path + folder + name, time, version }] : [],
+    );
+  };
+  const scanned = await listChanges("", "scan=true");
+  if (scanned) return scanned;
+  const folders = new Set(paths.map((path) => path.slice(kv.path.length).replace(/[^/]*$/, "")));
+  const byFolder = await Promise.all([...folders].slice(0, MAX_FOLDERS).map((folder) => listChanges(folder)));
+  return byFolder.flatMap((entries) => entries ?? []);
+}
+
+/** Lists the most recently changed secrets. */
+export function RecentSecretsCard({ kvs }: { kvs: KvMount[] }): JSX.Element {
+  const query = useQuery(async () => {
+    const secrets = await Promise.all(kvs.map((kv) => searchSecrets({ folder: kv.path })));
+    const paths = secrets.map((entries) => entries.map(({ path }) => path));
+    const changes = (await Promise.all(kvs.map((kv, index) => fetchChanges(kv, paths[index] ?? [])))).flat();
+    const recent = changes.sort((a, b) => b.time.localeCompare(a.time)).slice(0, MAX_ITEMS);
+    // Many policies deny reading metadata, so fall back to secrets without timestamps.
+    return recent.length
+      ? { recent, isNew: true }
+      : { recent: paths.flat().slice(0, MAX_ITEMS).map(withoutTimestamp), isNew: false };
+  }, []);
+  return (
+    <Card title={query.value?.isNew === false ? "Secrets" : "What is new"}>
+      <QueryResult query={query}>
+        {({ recent }) =>
+          recent.length ? (
+            <ul class="list">
+              {recent.map(({ path, time, version }) => {
+                const name = path.split("/").pop() ?? "";
+                const changeNote = time && `, ${version > 1 ? "changed" : "created"} ${formatTimeAgo(time)}`;
+                return (
+                  <ListItem
+                    key={path}
+                    name={name}
+                    subtitle={path.slice(0, -name.length - 1) + changeNote}
+                    href={routeHref("secrets", path)}
+                  />
+                );
+              })}
+            </ul>
+          ) : (
+            <NoSecrets kvs={kvs} />
+          )
+        }
+      </QueryResult>
+    </Card>
+  );
+}

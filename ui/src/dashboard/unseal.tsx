@@ -1,0 +1,56 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { apiRequest } from "../api";
+import { Brand } from "../components/brand";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { PageTitle } from "../components/page-title";
+import { usePolling } from "../components/use-query";
+import type { SealStatus } from "./seal-status";
+
+const POLL_INTERVAL_SECONDS = 3;
+
+/** Shows the unseal progress and a form that submits a key share. */
+export function UnsealPage({ status, reload }: { status: SealStatus; reload: () => void }): JSX.Element {
+  const [share, setShare] = useState("");
+  usePolling(reload, POLL_INTERVAL_SECONDS); // other operators may submit shares too
+  const unseal = async (): Promise<void> => {
+    try {
+      await apiRequest("PUT", "sys/unseal", { key: share.trim() });
+    } finally {
+      setShare("");
+      reload();
+    }
+  };
+  return (
+    <main class="narrow">
+      <Brand />
+      <PageTitle text="This server is sealed" />
+      <p>
+        Nothing is lost, but nobody can use it until it is opened. If you do not have its keys, tell whoever manages it.
+        This page goes on by itself as soon as the server is open.
+      </p>
+      {status.recovery_seal ? (
+        <p>
+          It normally opens itself when it starts. If somebody has sealed it, type the{" "}
+          <strong>{status.t > 1 ? "recovery keys" : "recovery key"}</strong>, or restart it. Otherwise, its log says
+          what is missing.
+        </p>
+      ) : null}
+      <p id="progress" role="status">
+        {status.progress} of {status.t} {status.recovery_seal ? "recovery keys" : "key shares"} were given.
+      </p>
+      <progress value={status.progress} max={status.t} aria-labelledby="progress" />
+      <Form action={unseal} submitLabel="Unseal">
+        <Field
+          label={status.recovery_seal ? "Recovery key" : "Key share"}
+          type="password"
+          required
+          autofocus
+          value={share}
+          onValueChange={setShare}
+        />
+      </Form>
+    </main>
+  );
+}

@@ -1,0 +1,45 @@
+import type { JSX } from "preact";
+import { useEffect } from "preact/hooks";
+import type { ApiResponse } from "../api";
+import { Button } from "../components/button";
+import { DescriptionList } from "../components/description-list";
+import { MaskedValue } from "../components/masked-value";
+import { formatDuration } from "../format";
+import { extendSessionForLease } from "../login/token-renewal";
+import { useUnsavedChangesWarning } from "../router";
+import { formatValue } from "../secrets/diff";
+import { isNonSensitive } from "../secrets/value-kinds";
+
+/** Shows the data that an engine returned, such as credentials, and extends the session to outlast their lease. */
+export function ResponseData({
+  response: { data, leaseSeconds },
+  onClose,
+}: {
+  response: ApiResponse;
+  onClose: () => void;
+}): JSX.Element {
+  useUnsavedChangesWarning(true, "Close this? It may not be shown again.");
+  useEffect(() => {
+    if (leaseSeconds) extendSessionForLease(leaseSeconds);
+  }, [leaseSeconds]);
+  return (
+    <div role="status">
+      {leaseSeconds ? <p>This is valid for {formatDuration(leaseSeconds)}.</p> : null}
+      <DescriptionList
+        items={Object.entries(data).map(([key, value]) => [
+          key,
+          value == null || value === "" ? null : (
+            <MaskedValue
+              value={formatValue(value)}
+              label={key}
+              alwaysVisible={typeof value !== "string" || isNonSensitive(key, value) || /_(time|type)$/.test(key)}
+            />
+          ),
+        ])}
+      />
+      <p>
+        <Button label="Done" kind="main" onClick={onClose} />
+      </p>
+    </div>
+  );
+}

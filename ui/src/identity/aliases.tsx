@@ -1,0 +1,108 @@
+import { LogIn, Plus, Trash2 } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { post, remove } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Card } from "../components/card";
+import { ConfirmButton } from "../components/confirm-button";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import { listMounts, type Mount } from "../engines/mounts";
+import { LostPhoneButton } from "./lost-phone";
+import { describeAlias, type Entity, entityDisplayName } from "./model";
+import { ResetPasswordButton } from "./reset-password";
+import { userPath } from "./userpass";
+import { isUserpassAlias, toUserpassAccount } from "./users-api";
+
+const ALIAS_PATH = "identity/entity-alias";
+
+interface AliasesProps {
+  entity: Entity;
+  onChanged: () => void;
+
+  onSessionsRevoked: () => void;
+}
+
+/** Lists an entity's aliases, with actions to add or remove one, reset a password and reset MFA. */
+export function AliasesCard({ entity, onChanged, onSessionsRevoked }: AliasesProps): JSX.Element {
+  const methodsQuery = useQuery(
+    async () => (await listMounts("auth")).filter(({ type }) => !type.endsWith("token")),
+    [],
+  );
+  const authMounts = methodsQuery.value ?? [];
+  const aliases = entity.aliases ?? [];
+  const userPaths = aliases.filter(isUserpassAlias).map((alias) => userPath(toUserpassAccount(alias)));
+  const may = useQuery(
+    () => fetchCapabilities(ALIAS_PATH, `${ALIAS_PATH}/id/new`, ...userPaths),
+    [userPaths.join()],
+  ).value;
+  return (
+    <Card
+      title="Logs in as"
+      actions={
+        <>
+          {aliases.length ? <LostPhoneButton entity={entity} onSessionsRevoked={onSessionsRevoked} /> : null}
+          {authMounts.length && may?.(ALIAS_PATH, "update") ? (
+            <DialogButton label="Add a login" icon={Plus}>
+              {(close) => <NewAliasForm entity={entity} methods={authMounts} onChanged={onChanged} onClose={close} />}
+            </DialogButton>
+          ) : null}
+        </>
+      }
+    >
+      {aliases.length ? (
+        <ul class="list">
+          {aliases.map((alias) => (
+            <ListItem key={alias.id} icon={LogIn} name={describeAlias(alias)} subtitle={alias.mount_type}>
+              {isUserpassAlias(alias) && may?.(userPath(toUserpassAccount(alias)), "update") ? (
+                <ResetPasswordButton entity={entity} alias={alias} onSessionsRevoked={onSessionsRevoked} />
+              ) : null}
+              {may?.(`${ALIAS_PATH}/id/new`, "delete") ? (
+                <ConfirmButton
+                  label="Remove"
+                  icon={Trash2}
+                  question={`Remove ${describeAlias(alias)} from ${entityDisplayName(entity)}? Who logs in with it does not have these rights any more.`}
+                  action={() => remove(`${ALIAS_PATH}/id/${alias.id}`).then(onChanged)}
+                />
+              ) : null}
+            </ListItem>
+          ))}
+        </ul>
+      ) : (
+        <p class="quiet">No login leads to this entity.</p>
+      )}
+    </Card>
+  );
+}
+
+interface Props {
+  entity: Entity;
+  methods: Mount[];
+  onChanged: () => void;
+  onClose: () => void;
+}
+
+function NewAliasForm({ entity, methods, onChanged, onClose }: Props): JSX.Element {
+  const [name, setName] = useState("");
+  const [accessor, setAccessor] = useState(methods[0]?.accessor ?? "");
+  const add = async (): Promise<void> => {
+    await post(ALIAS_PATH, { name, mount_accessor: accessor, canonical_id: entity.id });
+    onClose();
+    onChanged();
+  };
+  return (
+    <Form action={add} submitLabel="Add" onCancel={onClose}>
+      <Select
+        label="Login method"
+        value={accessor}
+        options={methods.map((mount) => [mount.accessor, mount.path])}
+        onValueChange={setAccessor}
+      />
+      <Field label="Name there" required autofocus value={name} onValueChange={setName} />
+    </Form>
+  );
+}

@@ -1,0 +1,49 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { post } from "../api";
+import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
+import { PolicyField } from "../components/policy-field";
+import { SaveForm } from "../components/save-form";
+import { parseNameList } from "../format";
+import type { Entity } from "./model";
+
+interface Props {
+  path: string;
+  entity: Entity;
+  mayChange: boolean;
+}
+
+/** Shows an entity's policies. If `mayChange`, lets the user edit them and disable the entity. */
+export function EntityPoliciesCard({ path, entity, mayChange }: Props): JSX.Element {
+  // Undefined until edited, and only sent then, so that concurrent changes are not overwritten.
+  const [policies, setPolicies] = useState<string>();
+  const [disabled, setDisabled] = useState<boolean>();
+  const savedPolicies = entity.policies ?? [];
+  const save = async (): Promise<void> => {
+    await post(path, {
+      policies: policies === undefined ? undefined : parseNameList(policies, savedPolicies),
+      disabled,
+    });
+  };
+  return (
+    <Card title="Rights">
+      {mayChange ? (
+        <SaveForm action={save}>
+          <PolicyField
+            value={policies ?? savedPolicies.join(", ")}
+            onValueChange={setPolicies}
+            hint="They apply to all logins of this entity, in addition to those of the login."
+          />
+          <Checkbox
+            label="Disabled: nobody can use its tokens or log in as it"
+            checked={disabled ?? entity.disabled}
+            onChange={setDisabled}
+          />
+        </SaveForm>
+      ) : (
+        <p>Policies: {savedPolicies.join(", ") || "none of its own"}</p>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,136 @@
+import { Users } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { get, listWithInfo } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { DialogButton } from "../components/dialog-button";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import { showToast } from "../components/toast";
+import type { KvMount } from "../secrets/kv";
+import { GrantWarnings } from "./grant-warnings";
+import {
+  describeLevel,
+  fetchGrantsForPath,
+  GRANT_LEVELS,
+  type GrantLevel,
+  isSecretPath,
+  LEVEL_HINTS,
+  setGrant,
+} from "./grants-api";
+import { type Entity, entityDisplayName, type Group } from "./model";
+
+const REQUIRED_PATHS = ["identity/entity/id/x", "identity/group/id/x", "sys/policies/acl/grant-x"];
+const WHO_CAN_PATH = "sys/internal/acl/who-can";
+
+interface Props {
+  kv: KvMount;
+  /** Relative to the mount. A folder's path ends in a slash. */
+  path: string;
+}
+
+/** Renders a button that grants an entity or group access to a secret or folder. Only administrators see it. */
+export function GrantAccessButton(props: Props): JSX.Element | null {
+  const may = useQuery(() => fetchCapabilities(...REQUIRED_PATHS), []).value;
+  return may && REQUIRED_PATHS.every((path) => may(path, "update")) ? (
+    <DialogButton
+      label={`Who may use ${isSecretPath(props.path) ? "this secret" : "this folder"}?`}
+      icon={Users}
+      iconOnly
+      kind={isSecretPath(props.path) ? undefined : "bare"}
+    >
+      {(close) => <GrantAccessForm {...props} onClose={close} />}
+    </DialogButton>
+  ) : null;
+}
+
+/** List all entities and groups as pairs of API path and display name, sorted by name. */
+async function listHolders(): Promise<[string, string][]> {
+  const [entities, groups] = await Promise.all([
+    listWithInfo<Entity>("identity/entity/id"),
+    listWithInfo<Group>("identity/group/id"),
+  ]);
+  const entityOptions = entities.keys.map((id): [string, string] => {
+    const entity = entities.key_info?.[id];
+    return [`identity/entity/id/${id}`, entity ? entityDisplayName(entity) : id];
+  });
+  const groupOptions = groups.keys.map((id): [string, string] => [
+    `identity/group/id/${id}`,
+    `${groups.key_info?.[id]?.name ?? id} (group)`,
+  ]);
+  return [...entityOptions, ...groupOptions].sort(([, a], [, b]) => a.localeCompare(b));
+}
+
+/** Fetch the names of those who can read a path. An entity and a user with the same name appear once. Null on error. */
+const fetchReaderNames = (path: string): Promise<string[] | null> =>
+  get<{ holders: { kind: string; name: string }[] }>(`${WHO_CAN_PATH}?${new URLSearchParams({ path })}`).then(
+    ({ holders }) => [
+      ...new Set(holders.map(({ kind, name }) => (/^entity$|\/users$/.test(kind) ? name : `${name} (${kind})`))),
+    ],
+    () => null,
+  );
+
+/** Shows who has access to a path, and a form that grants access to an entity or group. */
+function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void }): JSX.Element {
+  const [selectedHolder, setSelectedHolder] = useState("");
+  const [level, setLevel] = useState<GrantLevel>("reader");
+  const query = useQuery(async () => {
+    const samplePath = kv.apiPath("data", isSecretPath(path) ? path : `${path}x`);
+    const [holders, readers, grants] = await Promise.all([
+      listHolders(),
+      fetchReaderNames(samplePath),
+      fetchGrantsForPath(kv.path + path),
+    ]);
+    return { holders, readers, grants };
+  }, []);
+  return (
+    <QueryResult query={query}>
+      {({ holders, readers, grants }) => {
+        const holderPath = selectedHolder || (holders[0]?.[0] ?? "");
+        const nameOf = (holder: string): string | undefined => holders.find(([candidate]) => candidate === holder)?.[1];
+        const allow = async (): Promise<void> => {
+          const warnings = await setGrant(holderPath, kv.path + path, level);
+          showToast([`${nameOf(holderPath)} may use ${kv.path}${path} now.`, ...warnings].join(" "));
+          onClose();
+        };
+        return (
+          <>
+            {readers ? <p>Now, {readers.join(", ") || "only administrators"} can read it.</p> : null}
+            {grants.length ? (
+              <ul>
+                {grants.map((grant) => (
+                  <li key={grant.id + grant.path}>
+                    {nameOf(`identity/${grant.kind}/id/${grant.id}`) ?? grant.name} may {describeLevel(grant.level)}{" "}
+                    <code>{grant.path}</code>
+                  </li>
+                ))}
+              </ul>
+            ) : null}
+            {holders.length ? (
+              <Form action={allow} submitLabel="Allow it" onCancel={onClose}>
+                <Select label="Who" value={holderPath} options={holders} onValueChange={setSelectedHolder} />
+                <Select
+                  label="May"
+                  value={level}
+                  options={GRANT_LEVELS}
+                  onValueChange={(text) => setLevel(text as GrantLevel)}
+                />
+                <p class="quiet">{LEVEL_HINTS[level]}</p>
+                <GrantWarnings
+                  dryRun={() => setGrant(holderPath, kv.path + path, level, true)}
+                  inputs={[holderPath, level]}
+                />
+              </Form>
+            ) : (
+              <p>
+                There is nobody else yet. <a href="#/people">Add a person</a>
+              </p>
+            )}
+          </>
+        );
+      }}
+    </QueryResult>
+  );
+}

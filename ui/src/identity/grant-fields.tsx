@@ -1,0 +1,110 @@
+import type { JSX } from "preact";
+import { useId } from "preact/hooks";
+import { listKeys, nullOnClientError } from "../api";
+import { Field } from "../components/field";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import type { KvMount } from "../secrets/kv";
+import { GRANT_LEVELS, type GrantLevel, LEVEL_HINTS, resolveGrantPath } from "./grants-api";
+
+/** The values of the grant fields. An empty `level` means no access. */
+export interface GrantDraft {
+  mount: string;
+  /** A folder or secret, as the user typed it. */
+  path: string;
+  level: GrantLevel | "";
+}
+
+export const EMPTY_GRANT: GrantDraft = { mount: "", path: "", level: "" };
+
+/** Return the path, including its mount, and the level of a grant. Null if no level is selected. */
+export async function toGrant(
+  { mount, path, level }: GrantDraft,
+  kvs: KvMount[],
+): Promise<{ path: string; level: GrantLevel } | null> {
+  const kv = kvs.find(({ path }) => path === mount) ?? kvs[0];
+  return kv && level ? { path: kv.path + (await resolveGrantPath(kv, path)), level } : null;
+}
+
+interface Props {
+  kvs: KvMount[];
+  value: GrantDraft;
+  onChange: (draft: GrantDraft) => void;
+  /** Whether to offer a "no access" option. */
+  optional?: boolean;
+}
+
+/** Renders the fields of a grant: its level, its mount, and a folder or secret. */
+export function GrantFields({ kvs, value, onChange, optional }: Props): JSX.Element {
+  return (
+    <>
+      <Select
+        label="They may"
+        value={value.level}
+        options={optional ? [["", "see nothing yet"], ...GRANT_LEVELS] : GRANT_LEVELS}
+        onValueChange={(level) => onChange({ ...value, level: level as GrantLevel })}
+      />
+      {value.level ? (
+        <>
+          <p class="quiet">{LEVEL_HINTS[value.level]}</p>
+          <Select
+            label="In"
+            value={value.mount || (kvs[0]?.path ?? "")}
+            options={kvs.map(({ path }) => [path, path.slice(0, -1)])}
+            onValueChange={(mount) => onChange({ ...value, mount })}
+          />
+          <PathField
+            kv={kvs.find(({ path }) => path === value.mount) ?? kvs[0]}
+            value={value.path}
+            onValueChange={(path) => onChange({ ...value, path })}
+          />
+        </>
+      ) : null}
+    </>
+  );
+}
+
+interface PathProps {
+  kv: KvMount | undefined;
+  value: string;
+  onValueChange: (path: string) => void;
+}
+
+/**
+ * Renders a path field with suggestions. Its hint says whether the path is a secret, a folder or does not exist yet,
+ * because a grant with a typo would otherwise be accepted silently.
+ */
+function PathField({ kv, value, onValueChange }: PathProps): JSX.Element {
+  const datalistId = useId();
+  const input = value.trim().replace(/^\/+/, "");
+  const parent = input.replace(/[^/]*\/*$/, "");
+  const listing = useQuery(async () => {
+    const names = kv ? await nullOnClientError(listKeys(kv.encodedApiPath("metadata", parent))) : null;
+    return names && { above: parent, paths: names.map((name) => parent + name) };
+  }, [kv?.path, parent]).value;
+  const hint = (): string => {
+    if (!input) return "Such as family, or family/wifi. Without one, it is for all secrets there.";
+    if (listing?.above !== parent) return "";
+    if (listing.paths.includes(input) && !input.endsWith("/")) return "It is only for this secret.";
+    return listing.paths.includes(input.replace(/\/*$/, "/"))
+      ? "It is for everything in this folder."
+      : "There is no such folder yet. It is for what somebody stores there.";
+  };
+  return (
+    <>
+      <Field
+        label="Only the folder or secret"
+        placeholder="everything"
+        value={value}
+        onValueChange={onValueChange}
+        list={datalistId}
+        hint={hint()}
+      />
+      <datalist id={datalistId}>
+        {listing?.paths.map((path) => (
+          <option key={path} value={path} />
+        ))}
+      </datalist>
+    </>
+  );
+}

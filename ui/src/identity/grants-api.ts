@@ -1,0 +1,87 @@
+// Grants: who may use which secret or folder. The server stores and enforces them, see sys/grants.
+
+import { apiRequest, get, listKeys, nullOnClientError, post } from "../api";
+import type { KvMount } from "../secrets/kv";
+
+export const GRANT_LEVELS = [
+  ["reader", "read"],
+  ["editor", "read and change"],
+  ["writer", "only write"],
+] as const;
+
+export type GrantLevel = (typeof GRANT_LEVELS)[number][0];
+
+export const LEVEL_HINTS: Record<GrantLevel, string> = {
+  reader: "They can read all versions, and change nothing.",
+  editor: "They can also add, rename and permanently delete secrets.",
+  writer: "They can add and overwrite secrets, but neither read nor list them.",
+};
+
+/** Levels by literal path, which starts with the mount. The path of a folder ends in a slash. */
+export type GrantsByPath = Record<string, GrantLevel>;
+
+/** A grant with the entity or group that has it. */
+export interface GrantWithHolder {
+  kind: "entity" | "group";
+  id: string;
+  name: string;
+  path: string;
+  level: GrantLevel;
+}
+
+/** A policy that the UI of an earlier release generated. With flags, it does not do what `path` and `level` say. */
+export interface GeneratedPolicy {
+  path: string;
+  level: GrantLevel;
+  flags: string[];
+}
+
+/** Check whether a mount-relative path names a secret rather than a folder. */
+export const isSecretPath = (path: string): boolean => path !== "" && !path.endsWith("/");
+
+export const describeLevel = (level: GrantLevel): string => GRANT_LEVELS.find(([name]) => name === level)?.[1] ?? level;
+
+/** Convert what a user typed to a path within the mount. It means a folder, unless a secret has this name. */
+export async function resolveGrantPath(kv: KvMount, input: string): Promise<string> {
+  const segments = input
+    .split("/")
+    .map((segment) => segment.trim())
+    .filter(Boolean);
+  const last = segments.pop();
+  if (last === undefined) return "";
+  const folder = segments.map((segment) => `${segment}/`).join("");
+  const siblings = (await nullOnClientError(listKeys(kv.encodedApiPath("metadata", folder)))) ?? [];
+  return folder + last + (siblings.includes(last) && !/\/\s*$/.test(input) ? "" : "/");
+}
+
+/** Return a route of sys/grants. Here and below, `holder` is a path such as identity/entity/id/ID. */
+const grantsPath = (holder: string, action = ""): string => holder.replace(/^identity\//, `sys/grants/${action}`);
+
+export const fetchHolderGrants = async (holder: string): Promise<GrantsByPath> =>
+  (await get<{ grants: GrantsByPath }>(grantsPath(holder))).grants;
+
+/** Return the grants that apply to a secret or folder, or to something in it. */
+export const fetchGrantsForPath = async (path: string): Promise<GrantWithHolder[]> =>
+  (await get<{ grants: GrantWithHolder[] }>(`sys/grants?${new URLSearchParams({ path })}`)).grants;
+
+/** Set the level for a path, or remove its grant with null. Returns the server's warnings about the effect. */
+export const setGrant = async (
+  holder: string,
+  path: string,
+  level: GrantLevel | null,
+  dryRun = false,
+): Promise<string[]> =>
+  (await apiRequest("PATCH", grantsPath(holder), { grants: { [path]: level }, dry_run: dryRun })).warnings;
+
+export const fetchGeneratedPolicies = async (holder: string): Promise<Record<string, GeneratedPolicy>> =>
+  (await get<{ policies: Record<string, GeneratedPolicy> }>(grantsPath(holder, "generated-policies/"))).policies;
+
+/** Replace the generated policies that have no flags with grants. Returns the server's warnings. */
+export const convertPolicies = async (holder: string, dryRun = false): Promise<string[]> =>
+  (await apiRequest("POST", grantsPath(holder, "convert/"), { dry_run: dryRun })).warnings;
+
+/** Remove a policy, given in lowercase, from an entity or group. The policy itself is kept. */
+export async function detachPolicy(holder: string, policy: string): Promise<void> {
+  const attached = (await get<{ policies: string[] | null }>(holder)).policies ?? [];
+  await post(holder, { policies: attached.filter((name) => name.toLowerCase() !== policy) });
+}

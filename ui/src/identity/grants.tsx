@@ -1,0 +1,188 @@
+import { Folder, KeyRound, Plus, X } from "lucide-preact";
+import type { ComponentChildren, JSX } from "preact";
+import { useState } from "preact/hooks";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { DialogButton } from "../components/dialog-button";
+import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
+import { useQuery } from "../components/use-query";
+import { showErrorToast, showToast } from "../components/toast";
+import { routeHref } from "../router";
+import { type KvMount, listKvMounts, toKvMount } from "../secrets/kv";
+import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "./grant-fields";
+import { GrantWarnings } from "./grant-warnings";
+import {
+  convertPolicies,
+  describeLevel,
+  detachPolicy,
+  fetchGeneratedPolicies,
+  fetchHolderGrants,
+  type GrantLevel,
+  isSecretPath,
+  setGrant,
+} from "./grants-api";
+
+const FLAG_LABELS: Record<string, string> = {
+  wildcard: "contains a wildcard",
+  extra_rules: "has extra rules",
+  expires: "expires",
+  invalid_path: "invalid path",
+};
+
+interface Props {
+  /** The API path of the entity or group. */
+  path: string;
+  policies: string[];
+  onChanged: () => void;
+}
+
+/**
+ * Lists and edits the grants of an entity or group, and the policies that earlier releases generated instead of grants.
+ */
+export function GrantsCard({ path, policies, onChanged }: Props): JSX.Element | null {
+  const query = useQuery(async () => {
+    const [mounts, grants, generated] = await Promise.all([
+      listKvMounts(),
+      fetchHolderGrants(path),
+      fetchGeneratedPolicies(path),
+    ]);
+    return { kvs: mounts.map(toKvMount), grants: Object.entries(grants), generated: Object.entries(generated) };
+  }, [path, policies.join()]);
+  if (!query.value?.kvs.length) return null;
+  const { kvs, grants, generated } = query.value;
+  const handleDone = (warnings: string[]): void => {
+    if (warnings.length) showToast(warnings.join(" "));
+    query.reload();
+    onChanged();
+  };
+  return (
+    <Card
+      title="What they may see"
+      actions={
+        <DialogButton label="Let them see more" icon={Plus}>
+          {(close) => <AddGrantForm path={path} kvs={kvs} onDone={handleDone} onClose={close} />}
+        </DialogButton>
+      }
+    >
+      {grants.length || generated.length ? (
+        <ul class="list">
+          {grants.map(([grantPath, level]) => (
+            <GrantRow
+              key={grantPath}
+              kvs={kvs}
+              path={grantPath}
+              level={level}
+              onRemove={() => setGrant(path, grantPath, null).then(handleDone)}
+            />
+          ))}
+          {generated.map(([name, { path: grantPath, level, flags }]) => (
+            <GrantRow
+              key={`policy ${name}`}
+              kvs={kvs}
+              path={grantPath}
+              level={level}
+              policy={name}
+              flagged={flags.length > 0}
+              onRemove={() => detachPolicy(path, name).then(() => handleDone([]))}
+            >
+              {flags.map((flag) => (
+                <Badge key={flag} kind="bad">
+                  {FLAG_LABELS[flag] ?? flag}
+                </Badge>
+              ))}
+            </GrantRow>
+          ))}
+        </ul>
+      ) : (
+        <p class="quiet">No secrets, unless other policies below allow it.</p>
+      )}
+      {generated.some(([, { flags }]) => !flags.length) ? (
+        <ConvertPoliciesButton path={path} onDone={handleDone} />
+      ) : null}
+    </Card>
+  );
+}
+
+interface GrantRowProps {
+  kvs: KvMount[];
+  path: string;
+  level: GrantLevel;
+  /** The name of the generated policy, if this is not a grant. */
+  policy?: string;
+  flagged?: boolean;
+  onRemove: () => Promise<void>;
+  children?: ComponentChildren;
+}
+
+/** Renders a grant or a generated policy, with a button that removes it. */
+function GrantRow({ kvs, path, level, policy, flagged, onRemove, children }: GrantRowProps): JSX.Element {
+  const scope = isSecretPath(path) ? "this secret" : kvs.some((kv) => kv.path === path) ? "everything" : "this folder";
+  const summary = `May ${describeLevel(level)} ${scope}${policy ? `, through the policy ${policy}` : ""}`;
+  return (
+    <ListItem
+      icon={isSecretPath(path) ? KeyRound : Folder}
+      name={path.replace(/\/$/, "")}
+      subtitle={flagged ? `Review the policy ${policy}: it may allow more than this path` : summary}
+      href={policy && routeHref("policies", policy)}
+    >
+      {children}
+      <Button
+        label={`End the access to ${path}`}
+        icon={X}
+        iconOnly
+        kind="bare"
+        onClick={() => void onRemove().catch(showErrorToast)}
+      />
+    </ListItem>
+  );
+}
+
+interface ChangeProps {
+  path: string;
+  onDone: (warnings: string[]) => void;
+}
+
+function AddGrantForm({
+  path,
+  kvs,
+  onDone,
+  onClose,
+}: ChangeProps & { kvs: KvMount[]; onClose: () => void }): JSX.Element {
+  const [draft, setDraft] = useState<GrantDraft>({ ...EMPTY_GRANT, level: "reader" });
+  const send = async (dryRun: boolean): Promise<string[]> => {
+    const grant = await toGrant(draft, kvs);
+    return grant ? setGrant(path, grant.path, grant.level, dryRun) : [];
+  };
+  const save = async (): Promise<void> => {
+    const warnings = await send(false);
+    onClose();
+    onDone(warnings);
+  };
+  return (
+    <Form action={save} submitLabel="Allow it" onCancel={onClose}>
+      <GrantFields kvs={kvs} value={draft} onChange={setDraft} />
+      <GrantWarnings dryRun={() => send(true)} inputs={[draft]} />
+    </Form>
+  );
+}
+
+/** Renders a button that previews and then replaces a holder's generated policies with grants. */
+function ConvertPoliciesButton({ path, onDone }: ChangeProps): JSX.Element {
+  const convert = async (close: () => void): Promise<void> => {
+    await convertPolicies(path);
+    close();
+    onDone([]);
+  };
+  return (
+    <DialogButton label="Convert policies to grants">
+      {(close) => (
+        <Form action={() => convert(close)} submitLabel="Convert" onCancel={close}>
+          <p>An earlier release stored this access as policies. Unlike those, grants follow a folder that is moved.</p>
+          <GrantWarnings dryRun={() => convertPolicies(path, true)} inputs={[path]} />
+        </Form>
+      )}
+    </DialogButton>
+  );
+}

@@ -1,0 +1,67 @@
+import { Smartphone } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { post } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Button } from "../components/button";
+import { DialogButton } from "../components/dialog-button";
+import { Form } from "../components/form";
+import { useQuery } from "../components/use-query";
+import { showToast } from "../components/toast";
+import { useUnsavedChangesWarning } from "../router";
+import { type Entity, entityDisplayName } from "./model";
+import { type TotpKey, TotpKeyDisplay } from "./totp-key";
+import { entityOperationPath } from "./users-api";
+
+interface Props {
+  entity: Entity;
+  onSessionsRevoked: () => void;
+}
+
+/** Renders a button that removes a user's authenticator and revokes their sessions, whatever their auth method. */
+export function LostPhoneButton(props: Props): JSX.Element | null {
+  const path = entityOperationPath(props.entity.id, "lost-phone");
+  const allowed = useQuery(async () => (await fetchCapabilities(path))(path, "update"), []).value;
+  return allowed ? (
+    <DialogButton label="Lost phone" icon={Smartphone}>
+      {(close) => <LostPhoneForm {...props} onClose={close} />}
+    </DialogButton>
+  ) : null;
+}
+
+/** Confirms and performs the MFA reset, and shows replacement keys if the user's logins require TOTP. */
+function LostPhoneForm({ entity, onSessionsRevoked, onClose }: Props & { onClose: () => void }): JSX.Element {
+  const [keys, setKeys] = useState<TotpKey[]>([]);
+  const name = entityDisplayName(entity);
+  const reset = async (): Promise<void> => {
+    const { new_keys: created } = await post<{ new_keys: TotpKey[] }>(entityOperationPath(entity.id, "lost-phone"));
+    onSessionsRevoked();
+    if (created.length) return setKeys(created);
+    showToast(`${name} is logged out, and their authenticator is removed.`);
+    onClose();
+  };
+  if (keys.length) return <ReplacementKeys name={name} keys={keys} onClose={onClose} />;
+  return (
+    <Form action={reset} submitLabel="Remove and log out" onCancel={onClose}>
+      <p>
+        This removes the authenticator of {name}, and logs them out on all devices. If their password is saved on the
+        phone, also give them a new password.
+      </p>
+    </Form>
+  );
+}
+
+function ReplacementKeys({ name, keys, onClose }: { name: string; keys: TotpKey[]; onClose: () => void }): JSX.Element {
+  useUnsavedChangesWarning(true, "Close this? The key is not shown again.");
+  return (
+    <>
+      <p>
+        The old authenticator is removed. Logins of {name} always need a code: let {name} scan this with another app.
+      </p>
+      {keys.map((key) => (
+        <TotpKeyDisplay key={key.url} totpKey={key} />
+      ))}
+      <Button label="Done" kind="main" onClick={onClose} />
+    </>
+  );
+}

@@ -1,0 +1,39 @@
+// Entities, aliases and groups as the identity API returns them.
+
+export interface Alias {
+  id: string;
+  name: string;
+  /** Begins with auth/. */
+  mount_path: string;
+  mount_type: string;
+  mount_accessor: string;
+}
+
+export interface Entity {
+  id: string;
+  name: string;
+  policies: string[] | null;
+  disabled: boolean;
+  aliases: Alias[] | null;
+  group_ids: string[] | null;
+}
+
+export interface Group {
+  id: string;
+  name: string;
+  type: string;
+  policies: string[] | null;
+  member_entity_ids: string[] | null;
+  /** Only in list responses. */
+  num_member_entities?: number;
+}
+
+/** Check whether an entity has a server-generated name, as those created by a login do. */
+export const isGeneratedEntityName = (name: string): boolean => /^entity_[0-9a-f]{8}$/.test(name);
+
+/** Return an entity's name or, if that is generated, the name of its first alias. */
+export const entityDisplayName = ({ name, aliases }: Pick<Entity, "name" | "aliases">): string =>
+  isGeneratedEntityName(name) ? (aliases?.[0]?.name ?? name) : name;
+
+/** Format an alias as "NAME at MOUNT". */
+export const describeAlias = (alias: Alias): string => `${alias.name} at ${alias.mount_path.replace(/^auth\//, "")}`;

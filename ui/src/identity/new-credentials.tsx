@@ -1,0 +1,79 @@
+import { Copy } from "lucide-preact";
+import type { JSX } from "preact";
+import { remove } from "../api";
+import { Button } from "../components/button";
+import { copyToClipboard } from "../components/clipboard";
+import { INVITATION_ROUTE, lookUpInvitation } from "../login/invitation";
+import { LoopbackWarning, usePublicOrigin } from "../origin";
+import { routeHref as place, useUnsavedChangesWarning } from "../router";
+import { session } from "../session";
+import { type LinkOperations, OneTimeLinkDetails } from "../share/link";
+import { TrustCaNotice } from "./trust-notice";
+import { entityOperationPath, type User } from "./users-api";
+
+/** The credentials to give to a new user, or to a user whose password was reset. */
+export interface NewCredentials {
+  user: User;
+  /** Empty if there is an invitation instead. */
+  password: string;
+}
+
+/** Return the operations that let `OneTimeLinkDetails` show, check and revoke a user's invitation. */
+function invitationOperations({ entity_id: id, namespace }: User): LinkOperations {
+  return {
+    url: (origin, { token }) => `${origin}/ui/${place(INVITATION_ROUTE, token, namespace)}`.replace(/\/$/, ""),
+    fetchState: async ({ token, expiresAt }) =>
+      (await lookUpInvitation({ token, namespace }))
+        ? "unopened"
+        : expiresAt * 1000 <= Date.now()
+          ? "expired"
+          : "opened",
+    revoke: async ({ token }) => {
+      const pending = Boolean(await lookUpInvitation({ token, namespace }));
+      if (pending) await remove(entityOperationPath(id, "invitation"));
+      return pending;
+    },
+  };
+}
+
+/** Shows the invitation link or initial password that the administrator passes on to the user. */
+export function NewCredentialsDisplay({
+  user,
+  password,
+  onClose,
+}: NewCredentials & { onClose: () => void }): JSX.Element {
+  const { username: name, invitation } = user;
+  const link = invitation && { token: invitation.token, expiresAt: Date.parse(invitation.expire_time) / 1000 };
+  const origin = usePublicOrigin();
+  useUnsavedChangesWarning(true, `Close this? The ${link ? "link" : "password"} is not shown again.`);
+  const doneButton = <Button label="Done" onClick={onClose} />;
+  if (link) {
+    return (
+      <>
+        <OneTimeLinkDetails
+          link={link}
+          operations={invitationOperations(user)}
+          effectText={`chooses the password of ${name}`}
+        >
+          {doneButton}
+        </OneTimeLinkDetails>
+        <TrustCaNotice />
+      </>
+    );
+  }
+  const { namespace } = session;
+  const url = `${origin}/ui/${namespace && `?${new URLSearchParams({ namespace })}`}`;
+  const text = `Address: ${url}\nUser name: ${name}\nPassword: ${password}`;
+  return (
+    <>
+      <p>Give them this. When they log in here, they have to choose another password.</p>
+      <pre>{text}</pre>
+      <LoopbackWarning origin={origin} />
+      <TrustCaNotice />
+      <div class="buttons">
+        <Button label="Copy" icon={Copy} kind="main" onClick={() => void copyToClipboard(text, "the login")} />
+        {doneButton}
+      </div>
+    </>
+  );
+}

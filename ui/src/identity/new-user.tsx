@@ -1,0 +1,105 @@
+import { Plus } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { listWithInfo, nullOnClientError } from "../api";
+import { Button } from "../components/button";
+import { Checkbox } from "../components/checkbox";
+import { Dialog } from "../components/dialog";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { listKvMounts, toKvMount } from "../secrets/kv";
+import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "./grant-fields";
+import type { GrantsByPath } from "./grants-api";
+import type { Group } from "./model";
+import { type NewCredentials, NewCredentialsDisplay } from "./new-credentials";
+import { InitialPasswordField } from "./reset-password";
+import { createUser } from "./users-api";
+
+const ADDITIONAL_GRANT: GrantDraft = { ...EMPTY_GRANT, level: "reader" };
+
+/** Creates a userpass user with grants and groups, and then shows the invitation link or password. */
+export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdded: () => void }): JSX.Element {
+  const [name, setName] = useState("");
+  const [password, setPassword] = useState("");
+  const [drafts, setDrafts] = useState<GrantDraft[]>([EMPTY_GRANT]);
+  const [groups, setGroups] = useState<string[]>([]);
+  const [credentials, setCredentials] = useState<NewCredentials | null>(null);
+  const query = useQuery(async () => {
+    const response = await nullOnClientError(listWithInfo<Group>("identity/group/id"));
+    const allGroups = (response?.keys ?? []).map((id) => ({ id, ...response?.key_info?.[id] }));
+    return { kvs: (await listKvMounts()).map(toKvMount), groups: allGroups.filter(({ type }) => type !== "external") };
+  }, []);
+  const add = async (): Promise<void> => {
+    const grants: GrantsByPath = {};
+    for (const draft of drafts) {
+      const grant = await toGrant(draft, query.value?.kvs ?? []);
+      if (grant) grants[grant.path] = grant.level;
+    }
+    const user = await createUser({ name: name.trim(), password, grants, groups });
+    setCredentials({ user, password });
+    onAdded();
+  };
+  if (credentials) {
+    return (
+      <Dialog title={`${name} can log in now`} onClose={onClose}>
+        <NewCredentialsDisplay {...credentials} onClose={onClose} />
+      </Dialog>
+    );
+  }
+  return (
+    <Dialog title="Add a person" onClose={onClose}>
+      <QueryResult query={query}>
+        {({ kvs, groups: allGroups }) => (
+          <Form action={add} submitLabel="Add" onCancel={onClose}>
+            <Field
+              label="User name"
+              required
+              autofocus
+              pattern="[\w.@\-]+"
+              value={name}
+              onValueChange={setName}
+              hint="Letters, digits, dots and hyphens."
+            />
+            <InitialPasswordField value={password} onValueChange={setPassword} />
+            {kvs.length ? (
+              <fieldset>
+                <legend>What they may see</legend>
+                {drafts.map((draft, index) => (
+                  <GrantFields
+                    key={index}
+                    kvs={kvs}
+                    value={draft}
+                    onChange={(edited) =>
+                      setDrafts(drafts.map((previous, position) => (position === index ? edited : previous)))
+                    }
+                    optional
+                  />
+                ))}
+                {drafts.at(-1)?.level ? (
+                  <Button label="One more place" icon={Plus} onClick={() => setDrafts([...drafts, ADDITIONAL_GRANT])} />
+                ) : null}
+              </fieldset>
+            ) : null}
+            {allGroups.length ? (
+              <fieldset>
+                <legend>Groups</legend>
+                {allGroups.map(({ id, name }) => (
+                  <Checkbox
+                    key={id}
+                    label={name ?? id}
+                    checked={groups.includes(id)}
+                    onChange={(checked) =>
+                      setGroups(checked ? [...groups, id] : groups.filter((groupId) => groupId !== id))
+                    }
+                  />
+                ))}
+              </fieldset>
+            ) : null}
+          </Form>
+        )}
+      </QueryResult>
+    </Dialog>
+  );
+}

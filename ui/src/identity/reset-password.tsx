@@ -1,0 +1,63 @@
+import { KeyRound } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import type { Alias, Entity } from "./model";
+import { type NewCredentials, NewCredentialsDisplay } from "./new-credentials";
+import { resetPassword } from "./users-api";
+
+/** Renders the field in which an administrator enters another user's initial password. */
+export function InitialPasswordField({
+  value,
+  onValueChange,
+}: {
+  value: string;
+  onValueChange: (text: string) => void;
+}): JSX.Element {
+  return (
+    <Field
+      label="Password"
+      value={value}
+      onValueChange={onValueChange}
+      hint="Leave it empty to get a link with which they choose one that nobody else knows. If you type one, they have to change it when they first log in here."
+    />
+  );
+}
+
+interface Props {
+  entity: Entity;
+  alias: Alias;
+  onSessionsRevoked: () => void;
+}
+
+/** Renders a button that resets a user's password and revokes their sessions. */
+export function ResetPasswordButton(props: Props): JSX.Element {
+  return (
+    <DialogButton label="New password" icon={KeyRound}>
+      {(close) => <ResetPasswordForm {...props} onClose={close} />}
+    </DialogButton>
+  );
+}
+
+function ResetPasswordForm({
+  entity,
+  alias,
+  onSessionsRevoked,
+  onClose,
+}: Props & { onClose: () => void }): JSX.Element {
+  const [password, setPassword] = useState("");
+  const [credentials, setCredentials] = useState<NewCredentials | null>(null);
+  const reset = async (): Promise<void> => {
+    setCredentials({ password, user: await resetPassword(entity, alias, password) });
+    onSessionsRevoked();
+  };
+  if (credentials) return <NewCredentialsDisplay {...credentials} onClose={onClose} />;
+  return (
+    <Form action={reset} submitLabel="Replace the password" onCancel={onClose}>
+      <p>The old password stops working immediately, and they are logged out on all devices.</p>
+      <InitialPasswordField value={password} onValueChange={setPassword} />
+    </Form>
+  );
+}

@@ -1,0 +1,84 @@
+import { LogOut, MonitorSmartphone } from "lucide-preact";
+import type { JSX } from "preact";
+import { type Data, get, nullOnClientError, post } from "../api";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { showErrorToast } from "../components/toast";
+import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { formatDuration, formatTimeAgo, secondsUntil } from "../format";
+
+export const OWN_SESSIONS_PATH = "identity/self/sessions";
+
+interface Session {
+  accessor: string;
+  /** Such as "Firefox on Android". Empty for other clients. */
+  browser: string;
+  current: boolean;
+  issue_time: string;
+  expire_time: string | null;
+}
+
+interface Props {
+  /** The API path of the sessions. */
+  path: string;
+  /** Change it to reload the list. */
+  reloadCount?: number;
+}
+
+/** Lists a user's active sessions, with buttons to revoke them. Renders nothing if the token may not read them. */
+export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
+  const query = useQuery(
+    () => nullOnClientError(get<{ sessions: Session[]; total: number }>(path)),
+    [path, reloadCount],
+  );
+  if (query.value === null) return null;
+  const revoke = (selector: Data): void => void post(`${path}/revoke`, selector).then(query.reload, showErrorToast);
+  const sessions = query.value?.sessions ?? [];
+  const otherCount = sessions.filter(({ current }) => !current).length;
+  return (
+    <Card
+      title="Devices"
+      actions={
+        otherCount > 1 ? (
+          <Button
+            label={otherCount < sessions.length ? "Log out everywhere else" : "Log out everywhere"}
+            icon={LogOut}
+            onClick={() => revoke({ all: true })}
+          />
+        ) : null
+      }
+    >
+      <QueryResult query={query}>
+        {(response) =>
+          response?.total ? (
+            <>
+              <TruncationNotice total={response.total} />
+              <ul class="list">
+                {sessions.slice(0, MAX_ROWS).map(({ accessor, browser, current, issue_time, expire_time }) => (
+                  <ListItem
+                    key={accessor}
+                    icon={MonitorSmartphone}
+                    name={browser || "Another device"}
+                    subtitle={`Logged in ${formatTimeAgo(issue_time)}, ${expire_time ? `expires in ${formatDuration(secondsUntil(expire_time))}` : "does not expire"}`}
+                  >
+                    {current ? (
+                      <Badge kind="good">here</Badge>
+                    ) : (
+                      <Button label="Log out there" onClick={() => revoke({ accessor })} />
+                    )}
+                  </ListItem>
+                ))}
+              </ul>
+            </>
+          ) : (
+            <p class="quiet">Not logged in anywhere.</p>
+          )
+        }
+      </QueryResult>
+    </Card>
+  );
+}

@@ -1,0 +1,30 @@
+import type { JSX } from "preact";
+import { get, nullOnClientError } from "../api";
+import { useQuery } from "../components/use-query";
+import { usePublicOrigin } from "../origin";
+import { trustPageUrl } from "../pki/trust-instructions";
+
+interface Configuration {
+  listeners: { config: { tls_acme_ca_directory?: string } }[];
+}
+
+/** Return the PKI mount that issues the server's own TLS certificate, or "" if an external CA does. */
+async function fetchServerCaMount(): Promise<string> {
+  const config = await nullOnClientError(get<Configuration>("sys/config/state/sanitized"));
+  const directories = (config?.listeners ?? []).map(({ config }) => config.tls_acme_ca_directory ?? "");
+  return directories.find((directory) => directory && !directory.includes("://")) ?? "";
+}
+
+/** If the server uses its own CA, warns that a new user's browser will not trust it, and links to the trust page. */
+export function TrustCaNotice(): JSX.Element | null {
+  const mount = useQuery(fetchServerCaMount, []).value;
+  const origin = usePublicOrigin();
+  if (!mount) return null;
+  const url = trustPageUrl(origin, mount);
+  return (
+    <p>
+      The first time, their browser warns that it does not know this server. Let them go on to <a href={url}>{url}</a>{" "}
+      first, which shows how their device learns to trust it.
+    </p>
+  );
+}

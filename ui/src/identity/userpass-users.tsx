@@ -1,0 +1,144 @@
+import { Pencil, Trash2, UserPlus } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { encodePath, get, listKeys, nullOnClientError, post, remove } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { ConfirmButton } from "../components/confirm-button";
+import { DialogButton } from "../components/dialog-button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
+import { PolicyField } from "../components/policy-field";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { parseNameList } from "../format";
+
+const userApiPath = (mount: string, name: string): string =>
+  `auth/${encodePath(mount)}users/${encodeURIComponent(name)}`;
+
+/** Lists the users of a userpass mount, with actions to add, edit and delete them. */
+export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
+  const users = useQuery(async () => {
+    const path = `auth/${mount}users/new`;
+    const may = await fetchCapabilities(path);
+    const usernames = await listKeys(`auth/${encodePath(mount)}users`);
+    const rows = usernames.slice(0, MAX_ROWS);
+    const settings = await Promise.all(
+      rows.map((username) => get<{ token_policies: string[] }>(userApiPath(mount, username)).catch(() => null)),
+    );
+    return {
+      count: usernames.length,
+      mayWrite: may(path, "create", "update"),
+      mayDelete: may(path, "delete"),
+      rows: rows.map((username, index) => ({ name: username, policies: settings[index]?.token_policies ?? [] })),
+    };
+  }, []);
+  return (
+    <section>
+      <div class="page-head">
+        <h2>Users</h2>
+        {users.value?.mayWrite ? (
+          <DialogButton label="Add a user" icon={UserPlus}>
+            {(close) => <UserForm mount={mount} onClose={close} onSaved={users.reload} />}
+          </DialogButton>
+        ) : null}
+      </div>
+      <QueryResult query={users}>
+        {({ rows, count, mayWrite, mayDelete }) => (
+          <>
+            <TruncationNotice total={count} />
+            {rows.length ? null : <p class="quiet">There are no users yet.</p>}
+            <ul class="list">
+              {rows.map(({ name, policies }) => (
+                <ListItem
+                  key={name}
+                  name={name}
+                  subtitle={policies.length ? `Policies ${policies.join(", ")}` : "No policies"}
+                >
+                  {mayWrite ? (
+                    <DialogButton label={`Change ${name}`} icon={Pencil} iconOnly kind="bare">
+                      {(close) => (
+                        <UserForm
+                          mount={mount}
+                          name={name}
+                          policies={policies}
+                          onClose={close}
+                          onSaved={users.reload}
+                        />
+                      )}
+                    </DialogButton>
+                  ) : null}
+                  {mayDelete ? (
+                    <ConfirmButton
+                      label="Delete"
+                      icon={Trash2}
+                      question={`Delete the user ${name}? Tokens from earlier logins remain valid.`}
+                      action={() => remove(userApiPath(mount, name)).then(users.reload)}
+                    />
+                  ) : null}
+                </ListItem>
+              ))}
+            </ul>
+          </>
+        )}
+      </QueryResult>
+    </section>
+  );
+}
+
+interface Props {
+  mount: string;
+  /** The user to edit. Omit it to create one. */
+  name?: string;
+  policies?: string[];
+  onClose: () => void;
+  onSaved: () => void;
+}
+
+function UserForm({
+  mount,
+  name: existingName = "",
+  policies: savedPolicies = [],
+  onClose,
+  onSaved,
+}: Props): JSX.Element {
+  const [name, setName] = useState(existingName);
+  const [password, setPassword] = useState("");
+  const [policies, setPolicies] = useState(savedPolicies.join(", "));
+  const save = async (): Promise<void> => {
+    if (!existingName && (await nullOnClientError(get(userApiPath(mount, name.trim()))))) {
+      throw new Error(`There is already a user called ${name.trim()}.`);
+    }
+    await post(userApiPath(mount, name.trim()), {
+      ...(password ? { password } : {}),
+      token_policies: parseNameList(policies, savedPolicies),
+    });
+    onClose();
+    onSaved();
+  };
+  return (
+    <Form action={save} submitLabel="Save" onCancel={onClose}>
+      {existingName ? null : (
+        <Field
+          label="User name"
+          required
+          autofocus
+          value={name}
+          onValueChange={setName}
+          hint="Letters, digits, dots and hyphens."
+        />
+      )}
+      <Field
+        label="New password"
+        type="password"
+        autocomplete="new-password"
+        required={!existingName}
+        hint={existingName ? "Without one, the user keeps the old one." : undefined}
+        value={password}
+        onValueChange={setPassword}
+      />
+      <PolicyField value={policies} onValueChange={setPolicies} />
+    </Form>
+  );
+}

@@ -1,0 +1,11 @@
+// The API paths of a userpass user.
+
+/** A user of a userpass mount, whose path ends in a slash. */
+export interface UserpassAccount {
+  mount: string;
+  name: string;
+}
+
+export const userPath = ({ mount, name }: UserpassAccount): string => `auth/${mount}users/${name}`;
+/** Return the API path at which users change their own password, given the old one. */
+export const changePasswordPath = (login: UserpassAccount): string => `${userPath(login)}/change-password`;

@@ -1,0 +1,119 @@
+import type { JSX } from "preact";
+import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
+import { Collapsible } from "../components/collapsible";
+import { Select } from "../components/select";
+import { Table as Rows } from "../components/table";
+import {
+  CUSTOM_FIELD_COLUMN,
+  FIELD_LIST_COLUMN,
+  FIELD_NAME_COLUMN,
+  FOLDER_COLUMN,
+  IGNORED_COLUMN,
+  NAME_COLUMN,
+  TRAILING_FIELDS_COLUMN,
+} from "./headers";
+import { NOTES_FIELD, PASSWORD_FIELD, TOTP_FIELD, URL_FIELD, USERNAME_FIELD } from "./item";
+import { columnHeaders, type CsvTable } from "./table";
+
+const COLUMN_KIND_OPTIONS = [
+  [NAME_COLUMN, "Name"],
+  [FOLDER_COLUMN, "Folder"],
+  [USERNAME_FIELD, "User name"],
+  [PASSWORD_FIELD, "Password"],
+  [URL_FIELD, "Address"],
+  [TOTP_FIELD, "Secret of one-time codes"],
+  [NOTES_FIELD, "Notes"],
+  [CUSTOM_FIELD_COLUMN, "A field of its own"],
+  [FIELD_LIST_COLUMN, "Several fields (Bitwarden, NordPass)"],
+  [FIELD_NAME_COLUMN, "The name of a field in the next column"],
+  [TRAILING_FIELDS_COLUMN, "Fields in all columns from here (RoboForm)"],
+  [IGNORED_COLUMN, "Leave it out"],
+] as const;
+
+/** The number of rows that are previewed and can be selected as the header. */
+const PREVIEW_ROWS = 4;
+
+interface Props {
+  table: CsvTable;
+  kinds: string[];
+  onChange: (kinds: string[]) => void;
+  /** Called with the index of the new header row, or -1 for none. */
+  onHeaderRowChange: (heading: number) => void;
+  /** Whether to decode HTML entities. Null hides the option. */
+  escaped: boolean | null;
+  onEscapedChange: (escaped: boolean) => void;
+}
+
+/** Lets the user choose the header row of a CSV file and map its columns to fields. */
+export function ColumnMapper({
+  table,
+  kinds,
+  onChange,
+  onHeaderRowChange,
+  escaped,
+  onEscapedChange,
+}: Props): JSX.Element {
+  const names = columnHeaders(table).map((heading, index) => heading || `Column ${index + 1}`);
+  const previewRows = table.rows.slice(0, Math.max(PREVIEW_ROWS, table.headerIndex + 1));
+  const headerRow = table.rows[table.headerIndex];
+  const choices = (
+    <>
+      <Select
+        label="Names of the columns"
+        value={String(table.headerIndex)}
+        options={[
+          ["-1", "There are none"],
+          ...previewRows.map(({ line }, index) => [String(index), `Line ${line}`] as const),
+        ]}
+        onValueChange={(columnIndex) => onHeaderRowChange(Number(columnIndex))}
+      />
+      <div class="sides">
+        {names.map((heading, index) => (
+          <Select
+            key={index}
+            label={heading}
+            value={kinds[index] ?? IGNORED_COLUMN}
+            options={COLUMN_KIND_OPTIONS}
+            onValueChange={(kind) => onChange(kinds.map((previous, column) => (column === index ? kind : previous)))}
+          />
+        ))}
+      </div>
+    </>
+  );
+  return (
+    <Card title="Columns">
+      {table.encodingGuessed ? (
+        <p>
+          This file is not in UTF-8. Letters such as é are read as Windows saves them in western Europe. If the names
+          below are wrong, so are the passwords: save the file in UTF-8.
+        </p>
+      ) : null}
+      {escaped === null ? null : (
+        <Checkbox
+          label="LastPass has written &amp;amp; for &amp;, &amp;lt; for < and &amp;gt; for >. Put that right."
+          checked={escaped}
+          onChange={onEscapedChange}
+        />
+      )}
+      {headerRow && kinds.includes(PASSWORD_FIELD) ? (
+        <>
+          <p>
+            Line {headerRow.line} names the columns: {names.join(", ")}.
+          </p>
+          <Collapsible label="Change what the columns contain">{choices}</Collapsible>
+        </>
+      ) : (
+        <>
+          <p>Check what each column contains. The file begins like this:</p>
+          <Rows
+            headers={["Line", ...names]}
+            rows={previewRows.map(({ line, cells }) => [line, ...names.map((_, index) => cells[index] ?? "")])}
+            emptyText=""
+          />
+          {choices}
+        </>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,59 @@
+// Detects an export's format from its content and calls the matching parser.
+
+import { parseArchive } from "./archive";
+import { decodeText } from "./encoding";
+import { ImportError, type ParsedExport } from "./item";
+import { parseJsonExport } from "./json";
+import { parseKeePassXml } from "./keepass";
+import { type CsvTable, parseTable } from "./table";
+
+const startsWithBytes = (bytes: Uint8Array, ...magic: number[]): boolean =>
+  magic.every((byte, index) => bytes[index] === byte);
+
+/** Patterns of unsupported text formats, with advice for the user. */
+const UNSUPPORTED_FORMATS: [RegExp, string][] = [
+  [
+    /^-----BEGIN PGP MESSAGE/,
+    "This file is encrypted. If Proton Pass wrote it, choose the file format JSON or CSV there.",
+  ],
+  [
+    /^\*{3}[0-9a-f-]{36}\*{3}$/m,
+    "This is an old export of 1Password (1PIF). There, choose File, Export, and 1PUX or CSV.",
+  ],
+  [
+    /^(Website name|Application): .*$[^]*^Login: /m,
+    "This is a text of Kaspersky Password Manager. Export a CSV file there.",
+  ],
+  [/^SQLite format 3/, "This is a database, and no export. Open it in its program, and export a CSV file there."],
+];
+
+/** Choose a parser by magic bytes or leading text. Throws ImportError with advice for known unsupported formats. */
+function detectAndParse(bytes: Uint8Array): ParsedExport | CsvTable {
+  if (startsWithBytes(bytes, 0x50, 0x4b, 0x03, 0x04)) return parseArchive(bytes);
+  if (startsWithBytes(bytes, 0x03, 0xd9, 0xa2, 0x9a)) {
+    throw new ImportError(
+      "This is an encrypted database. Open it in KeePass, and choose File, Export, KeePass XML (2.x). " +
+        "In KeePassXC, choose Database, Export, XML file.",
+    );
+  }
+  if (startsWithBytes(bytes, 0xd0, 0xcf, 0x11, 0xe0)) {
+    throw new ImportError("This is a spreadsheet. Save it as a CSV file in UTF-8, and import that.");
+  }
+  const { text, encodingGuessed } = decodeText(bytes);
+  const trimmed = text.trimStart();
+  const advice = UNSUPPORTED_FORMATS.find(([pattern]) => pattern.test(trimmed))?.[1];
+  if (advice) throw new ImportError(advice);
+  if (trimmed.startsWith("<")) return parseKeePassXml(trimmed);
+  if (/^(\{|\[\s*\{)/.test(trimmed)) return parseJsonExport(trimmed);
+  return { ...parseTable(text), encodingGuessed }; // untrimmed: a leading tab is an empty first cell
+}
+
+/** Parse a file into items or, for CSV, into a table whose columns still need mapping. Throws ImportError. */
+export function parseExportFile(bytes: Uint8Array): ParsedExport | CsvTable {
+  try {
+    return detectAndParse(bytes);
+  } catch (error) {
+    if (error instanceof ImportError) throw error;
+    throw new ImportError("This file is damaged or incomplete. Export it again.");
+  }
+}

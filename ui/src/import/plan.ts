@@ -1,0 +1,46 @@
+// Assigns a path to each imported item.
+
+import type { ImportItem, SkippedItem, Values } from "./item";
+
+const MAX_SEGMENT_LENGTH = 100;
+
+/**
+ * Sanitize a name for use as a path segment, replacing slashes and characters that are special in policies and URLs.
+ */
+export function toPathSegment(name: string): string {
+  const sanitized = name
+    .normalize("NFC")
+    .replace(/[\p{Cc}\s]+/gu, " ")
+    .replace(/[/\\*+?#%]+/g, "-")
+    .trim()
+    .replace(/^\.+$/, "-");
+  return [...sanitized].slice(0, MAX_SEGMENT_LENGTH).join("").trim();
+}
+
+export interface PlannedSecret {
+  /** Relative to the mount. */
+  path: string;
+  values: Values;
+}
+
+/** Assign paths under `folder`. Items with the same name are numbered; empty items and exact duplicates are skipped. */
+export function planImport(items: ImportItem[], folder: string): { secrets: PlannedSecret[]; skipped: SkippedItem[] } {
+  const planned = new Map<string, Values>();
+  const skipped: SkippedItem[] = [];
+  for (const { folders, name, values } of items) {
+    const segments = [...folder.split("/"), ...folders].map(toPathSegment).filter(Boolean);
+    const basePath = [...segments, toPathSegment(name) || "unnamed"].join("/");
+    if (!Object.keys(values).length) {
+      skipped.push({ name: basePath, reason: "Without any content" });
+      continue;
+    }
+    const content = JSON.stringify(values);
+    let path = basePath;
+    for (let suffix = 2; planned.has(path) && JSON.stringify(planned.get(path)) !== content; suffix++) {
+      path = `${basePath} (${suffix})`;
+    }
+    if (planned.has(path)) skipped.push({ name: path, reason: "The same as another entry" });
+    planned.set(path, values);
+  }
+  return { secrets: [...planned].map(([path, values]) => ({ path, values })), skipped };
+}

@@ -1,0 +1,28 @@
+import type { JSX } from "preact";
+import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import type { SkippedItem } from "./item";
+
+/** Lists the entries that are not imported, grouped by reason. */
+export function SkippedList({ skipped }: { skipped: SkippedItem[] }): JSX.Element {
+  const reasons = [...new Set(skipped.map(({ reason }) => reason))];
+  return (
+    <>
+      {reasons.map((reason) => {
+        const names = skipped.filter((item) => item.reason === reason).map(({ name }) => name);
+        return (
+          <section key={reason}>
+            <h3>
+              {reason}: {names.length}
+            </h3>
+            <TruncationNotice total={names.length} />
+            <ul>
+              {names.slice(0, MAX_ROWS).map((name, index) => (
+                <li key={index}>{name}</li>
+              ))}
+            </ul>
+          </section>
+        );
+      })}
+    </>
+  );
+}

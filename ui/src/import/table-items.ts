@@ -1,0 +1,146 @@
+// Converts the rows of a CSV table to items, given a column mapping.
+
+import type { CsvRow } from "./csv";
+import {
+  CUSTOM_FIELD_COLUMN,
+  FIELD_LIST_COLUMN,
+  FIELD_NAME_COLUMN,
+  FOLDER_COLUMN,
+  headerMatches,
+  NAME_COLUMN,
+  TRAILING_FIELDS_COLUMN,
+} from "./headers";
+import {
+  collectValues,
+  type ImportItem,
+  NOTES_FIELD,
+  PASSWORD_FIELD,
+  REASON_DELETED,
+  type SkippedItem,
+  TOTP_FIELD,
+  URL_FIELD,
+  USERNAME_FIELD,
+} from "./item";
+import { keeperFieldName } from "./keeper";
+import { containsReference, REASON_UNRESOLVED_REFERENCE } from "./references";
+import { columnHeaders, type CsvTable } from "./table";
+
+type Pair = readonly [string, string];
+
+/** Parse a cell of custom fields: `name: value` lines (Bitwarden), or a JSON array of fields or URLs (NordPass). */
+function parseCustomFields(text: string): Pair[] {
+  if (/^\[.*\]$/s.test(text)) {
+    try {
+      const fields = JSON.parse(text) as (string | { label: string; value: string })[];
+      return fields.map((field) => (typeof field === "string" ? [URL_FIELD, field] : [field.label, field.value]));
+    } catch {
+      // not JSON, just text in brackets
+    }
+  }
+  return text.split("\n").flatMap((line): Pair[] => {
+    const [, name, value] = /^(.*?): (.*)$/.exec(line) ?? [];
+    return value === undefined ? (line.trim() ? [["field", line]] : []) : [[name ?? "", value]];
+  });
+}
+
+/** Enpass's field labels. It prefixes those of secret values with an asterisk. */
+const FIELD_BY_ENPASS_LABEL: Record<string, string> = {
+  Username: USERNAME_FIELD,
+  Password: PASSWORD_FIELD,
+  Website: URL_FIELD,
+  "One-time code": TOTP_FIELD,
+};
+
+const fieldNameForLabel = (label: string): string =>
+  FIELD_BY_ENPASS_LABEL[label.replace(/^\*/, "")] ?? keeperFieldName(label.replace(/^\*/, ""));
+
+/** Parse a RoboForm field, which has the form `name$,,,type,value`. */
+function parseRoboFormField(cell: string): Pair[] {
+  const [, name = "", value = ""] = /^([^,]*?)\$?,[^,]*,[^,]*,[^,]*,(.*)$/s.exec(cell) ?? ["", "field", cell];
+  return [[name, value]];
+}
+
+/** Return the custom fields that the column at `index` contributes to a row. Standard columns contribute none. */
+function extraFields(kind: string, heading: string, cells: string[], index: number): Pair[] {
+  const [cell = "", next] = cells.slice(index, index + 2);
+  if (kind === CUSTOM_FIELD_COLUMN) return [[heading, cell]];
+  if (kind === FIELD_LIST_COLUMN) return parseCustomFields(cell);
+  if (kind === TRAILING_FIELDS_COLUMN) return cells.slice(index).flatMap(parseRoboFormField);
+  if (kind === FIELD_NAME_COLUMN) {
+    // A trailing label without a value is a note. Spreadsheets pad short rows with empty cells.
+    const isNote = !cells.slice(index + 1).some(Boolean) && !/^(\*.*|Username|Password|Website|E-mail)$/.test(cell);
+    return [isNote ? [NOTES_FIELD, cell] : [fieldNameForLabel(cell), next ?? ""]];
+  }
+  return [];
+}
+
+/** In KeePassXC's exports, the first folder is the database, and the second may be the localized recycle bin. */
+const KEEPASSXC_HEADERS = ["Group", "Title", "Username", "Password", "URL", "Notes"];
+const RECYCLE_BIN_NAME =
+  /^(Recycle Bin|Papierkorb|Corbeille|Papelera|Paperera|Cestino|Prullenbak|Papirkurv|Papperskorg|Roskakori|Kosz|Koš|Kôš|Koš za smeće|Kuka|Lixeira|Reciclagem|Coș de gunoi|Çöp kutusu|Prügikast|Šiukšlinė|Keranjang Sampah|Корзина|Смітник|Кошче|Корпа за отпатке|Κάδος Ανακύκλωσης|סל־מחזור|سلة المهملات|ゴミ箱|휴지통|回收站|回收桶|ถังขยะ)$/;
+
+const hostnameOf = (address: string): string => {
+  try {
+    return new URL(address).hostname;
+  } catch {
+    return address;
+  }
+};
+
+const HTML_ENTITIES: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', "#39": "'" };
+const decodeHtmlEntities = (text: string): string =>
+  text.replace(/&(amp|lt|gt|quot|#39);/g, (_, name: string) => HTML_ENTITIES[name] ?? "");
+
+/**
+ * Convert a table to items, with `kinds` giving each column's meaning. Malformed and deleted rows are skipped with a
+ * reason. Rows without a name, as browsers export them, are named after their URL's host.
+ */
+export function tableToItems(table: CsvTable, kinds: string[]): { items: ImportItem[]; skipped: SkippedItem[] } {
+  const headers = columnHeaders(table);
+  const isKeePassXc = KEEPASSXC_HEADERS.every((name) => headers.some((header) => headerMatches(header, name)));
+  // Rows may be longer than the header.
+  const allowsExtraCells = kinds.includes(TRAILING_FIELDS_COLUMN) || table.headerIndex < 0;
+  const result: { items: ImportItem[]; skipped: SkippedItem[] } = { items: [], skipped: [] };
+
+  // A wrong cell count means that an unquoted separator or line break split a value, possibly the password.
+  const rowProblem = (cells: string[]): string =>
+    !allowsExtraCells && cells.slice(headers.length).some(Boolean)
+      ? "The line has more cells than the heading"
+      : cells.length <= kinds.indexOf(PASSWORD_FIELD)
+        ? "The line ends before the password"
+        : "";
+
+  const addRow = ({ line, cells: rawCells }: CsvRow): void => {
+    const cells = table.escaped ? rawCells.map(decodeHtmlEntities) : rawCells;
+    const cell = (kind: string): string => cells[kinds.indexOf(kind)] ?? "";
+    const address = cell(URL_FIELD) === "http://sn" ? "" : cell(URL_FIELD); // LastPass's placeholder for secure notes
+    const name = cell(NAME_COLUMN).trim() || hostnameOf(address) || `line ${line}`;
+    const reason = rowProblem(cells);
+    if (reason) {
+      result.skipped.push({ name: `${name} (line ${line})`, reason });
+      return;
+    }
+    const folders = cell(FOLDER_COLUMN).split(/[/\\]/);
+    const deleted = isKeePassXc && RECYCLE_BIN_NAME.test(folders[1] ?? "");
+    if (deleted || containsReference(cell(PASSWORD_FIELD))) {
+      result.skipped.push({ name, reason: deleted ? REASON_DELETED : REASON_UNRESOLVED_REFERENCE });
+      return;
+    }
+    const standard = [
+      [USERNAME_FIELD, cell(USERNAME_FIELD)],
+      [PASSWORD_FIELD, cell(PASSWORD_FIELD)],
+      [URL_FIELD, address],
+      [TOTP_FIELD, cell(TOTP_FIELD)],
+      [NOTES_FIELD, cell(NOTES_FIELD)],
+    ] as const;
+    const extra = kinds.flatMap((kind, index) => extraFields(kind, headers[index] ?? "", cells, index));
+    result.items.push({
+      folders: isKeePassXc ? folders.slice(1) : folders,
+      name,
+      // RoboForm's empty value.
+      values: collectValues([...standard, ...extra].filter(([, value]) => value !== "$DefaultValue$")),
+    });
+  };
+  table.rows.slice(table.headerIndex + 1).forEach(addRow);
+  return result;
+}

@@ -1,0 +1,51 @@
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { ErrorMessage } from "../components/error-message";
+import type { PendingMfaLogin } from "./login-response";
+import { type ExternalLogin, pollOidcLogin } from "./oidc";
+
+interface Props {
+  login: ExternalLogin;
+  onDone: (pendingMfa: PendingMfaLogin | null) => void;
+  onCancel: () => void;
+}
+
+/** Links to the OIDC provider, and polls until the user has logged in there, possibly on another device. */
+export function ExternalLoginPrompt({ login, onDone, onCancel }: Props): JSX.Element {
+  const [error, setError] = useState<Error | null>(null);
+  useEffect(() => {
+    if (!login.state) return;
+    let timer = 0;
+    let intervalSeconds = login.pollIntervalSeconds;
+    const pollOnce = async (): Promise<void> => {
+      try {
+        onDone(await pollOidcLogin(login));
+      } catch (failure) {
+        const { message } = failure as Error;
+        if (message.includes("slow_down")) intervalSeconds += 5;
+        else if (!message.includes("authorization_pending")) return setError(failure as Error);
+        timer = window.setTimeout(() => void pollOnce(), intervalSeconds * 1000);
+      }
+    };
+    timer = window.setTimeout(() => void pollOnce(), intervalSeconds * 1000);
+    return () => clearTimeout(timer);
+  }, [login]);
+  return (
+    <>
+      <p>
+        Log in at{" "}
+        <a href={login.authUrl} target="_blank" rel="noreferrer">
+          the provider
+        </a>
+        {login.userCode ? (
+          <>
+            . If it asks for a code, type <code>{login.userCode}</code>
+          </>
+        ) : null}
+        .
+      </p>
+      {error ? <ErrorMessage error={error} /> : <p role="status">Waiting…</p>}
+      <button onClick={onCancel}>Cancel</button>
+    </>
+  );
+}

@@ -1,0 +1,203 @@
+import type { ComponentChildren, JSX } from "preact";
+import { useState } from "preact/hooks";
+import { fetchCurrentUser } from "../account/current-user";
+import { apiRequest, encodePath, nullOnClientError, post } from "../api";
+import { Brand } from "../components/brand";
+import { Button } from "../components/button";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { NewPasswordField } from "../components/new-password-field";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { changePasswordPath, type UserpassAccount } from "../identity/userpass";
+import { navigate } from "../router";
+import { session } from "../session";
+import { fetchLinkState, parseOneTimeLink, unwrapLink } from "../share/one-time-link";
+import { acceptInvitation, lookUpInvitation, parseInvitation } from "./invitation";
+import { logOut } from "./log-out";
+import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
+import { rememberMethod } from "./methods";
+import { MfaForm } from "./mfa-form";
+
+/** Lets an invited user choose a password, and logs them in. `path` is `TOKEN/NAMESPACE`. */
+export function InvitationPage({ path }: { path: string }): JSX.Element {
+  const invitation = parseInvitation(path);
+  const account = useQuery(() => lookUpInvitation(invitation), []);
+  const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
+  const finish = async (): Promise<void> => navigate("start");
+  return (
+    <RequireLoggedOut>
+      {pendingMfa ? (
+        <MfaStep pendingMfa={pendingMfa} onDone={finish} />
+      ) : (
+        <QueryResult query={account}>
+          {(invited) =>
+            invited ? (
+              <ChoosePassword
+                name={invited.username}
+                namespace={invited.namespace}
+                onSubmit={async (password) => {
+                  await acceptInvitation(invitation, password);
+                  const mfa = await logInWithUserpass(
+                    { mount: invited.mount, name: invited.username },
+                    password,
+                    invited.namespace,
+                  );
+                  if (mfa) setPendingMfa(mfa);
+                  else await finish();
+                }}
+              />
+            ) : (
+              <InvalidInvitation />
+            )
+          }
+        </QueryResult>
+      )}
+    </RequireLoggedOut>
+  );
+}
+
+/**
+ * Opens an invitation from an earlier release: `NAME/TOKEN/EXPIRY`, where the token wraps an initial password.
+ * Any user can forge such a link, so the page shows the account that the login resolved to, never the name in the link.
+ */
+export function LegacyInvitationPage({ path }: { path: string }): JSX.Element {
+  const link = parseOneTimeLink(path.split("/").slice(1).join("/"));
+  const state = useQuery(() => fetchLinkState(link), []);
+  const [password, setPassword] = useState("");
+  const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
+  const [login, setLogin] = useState<UserpassAccount | null>(null);
+  const identify = async (): Promise<void> => {
+    const user = (await fetchCurrentUser()).login;
+    if (user) return setLogin(user);
+    await logOut(); // invitations were only issued for userpass, so this link is forged
+    setPendingMfa(null);
+    state.reload();
+  };
+  const unwrap = async (): Promise<void> => {
+    const content = (await unwrapLink(link)) as (UserpassAccount & { namespace: string; password: string }) | null;
+    if (!content) return state.reload();
+    setPassword(content.password);
+    const mfa = await logInWithUserpass(content, content.password, content.namespace);
+    if (mfa) setPendingMfa(mfa);
+    else await identify();
+  };
+  return (
+    <RequireLoggedOut>
+      {login ? (
+        <ChoosePassword
+          name={login.name}
+          namespace={session.namespace}
+          onSubmit={async (newPassword) => {
+            await post(encodePath(changePasswordPath(login)), { password, new_password: newPassword });
+            session.passwordChanged();
+            navigate("start");
+          }}
+        />
+      ) : pendingMfa ? (
+        <MfaStep pendingMfa={pendingMfa} onDone={identify} />
+      ) : (
+        <QueryResult query={state}>
+          {(linkState) =>
+            linkState === "unopened" ? (
+              <>
+                <PageTitle text="Welcome" />
+                <Form action={unwrap} submitLabel="Open the invitation">
+                  <p>This link works only once. Open it when you are ready to choose a password.</p>
+                </Form>
+              </>
+            ) : (
+              <InvalidInvitation />
+            )
+          }
+        </QueryResult>
+      )}
+    </RequireLoggedOut>
+  );
+}
+
+/** Log in with userpass and start the session. Returns the pending login instead if MFA is required. */
+async function logInWithUserpass(
+  { mount, name }: UserpassAccount,
+  password: string,
+  namespacePath: string,
+): Promise<PendingMfaLogin | null> {
+  const [path, namespace] = [encodePath(`auth/${mount}login/${name}`), namespacePath.replace(/\/$/, "")];
+  const response = await apiRequest("POST", path, { password }, { namespace, token: "" });
+  rememberMethod({ type: "userpass", path: mount.replace(/\/$/, "") });
+  return handleLoginResponse(response, namespace);
+}
+
+/** Renders `children` only without a session, so that a link can never replace someone's session. */
+function RequireLoggedOut({ children }: { children: ComponentChildren }): JSX.Element {
+  const visitor = useQuery(async () => (session.token ? nullOnClientError(fetchCurrentUser()) : null), []);
+  return (
+    <main class="narrow" id="content" tabIndex={-1}>
+      <Brand />
+      <QueryResult query={visitor}>
+        {(user) =>
+          user ? (
+            <>
+              <PageTitle text="You are already logged in" />
+              <p>
+                You are logged in as <strong>{user.name}</strong>. To use this invitation, log out first.
+              </p>
+              <div class="buttons">
+                <Button label="Stay logged in" kind="main" onClick={() => navigate("start")} />
+                <Button label="Log out" onClick={() => void logOut().then(visitor.reload)} />
+              </div>
+            </>
+          ) : (
+            children
+          )
+        }
+      </QueryResult>
+    </main>
+  );
+}
+
+interface ChoosePasswordProps {
+  name: string;
+  namespace: string;
+  onSubmit: (password: string) => Promise<void>;
+}
+
+function ChoosePassword({ name, namespace, onSubmit }: ChoosePasswordProps): JSX.Element {
+  const [password, setPassword] = useState("");
+  return (
+    <>
+      <PageTitle text="Welcome" />
+      <p>If this is your user name, continue. Choose a password that only you know.</p>
+      <Form action={() => onSubmit(password)} submitLabel="Log in">
+        <Field label="User name" autocomplete="username" readOnly value={name} onValueChange={() => {}} />
+        {namespace ? <Field label="Namespace" readOnly value={namespace} onValueChange={() => {}} /> : null}
+        <NewPasswordField label="Password" autofocus value={password} onValueChange={setPassword} />
+      </Form>
+    </>
+  );
+}
+
+function MfaStep({ pendingMfa, onDone }: { pendingMfa: PendingMfaLogin; onDone: () => Promise<void> }): JSX.Element {
+  return (
+    <>
+      <PageTitle text="One more step" />
+      <MfaForm pendingMfa={pendingMfa} onCancel={() => navigate("start")} onDone={onDone} />
+    </>
+  );
+}
+
+function InvalidInvitation(): JSX.Element {
+  return (
+    <>
+      <PageTitle text="This link no longer works" />
+      <p>
+        It was used or withdrawn, or has expired. If you have not used it, ask the sender for a new one immediately:
+        somebody else may have chosen your password.
+      </p>
+      <p>
+        <a href="#/">Log in</a>
+      </p>
+    </>
+  );
+}

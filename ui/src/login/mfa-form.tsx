@@ -1,0 +1,131 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { RecoveryCodes } from "../account/recovery-codes";
+import { apiRequest, type ApiResponse, hasStatus } from "../api";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import { type TotpKey, TotpKeyDisplay } from "../identity/totp-key";
+import { handleLoginResponse, type MfaFactor, type PendingMfaLogin } from "./login-response";
+
+const factorLabel = (factor: MfaFactor): string => factor.name || factor.type;
+
+/** Replace a 400 or 403 from MFA validation with an error that tells the user what to do. */
+function toMfaError(error: Error, usesPasscode: boolean): Error {
+  if (hasStatus(error, 400)) return new Error("This login has taken too long. Cancel it, and begin again.");
+  if (!hasStatus(error, 403)) return error;
+  return new Error(
+    usesPasscode
+      ? "This code was not accepted. Try the next one, in half a minute. Is the clock of your phone right? If you have " +
+          "lost the phone, use a recovery code, or ask an administrator to remove your authenticator."
+      : "The login was not confirmed. Try again.",
+  );
+}
+
+interface Props {
+  pendingMfa: PendingMfaLogin;
+  onCancel: () => void;
+  /** Called after the session has started. */
+  onDone?: () => Promise<void>;
+}
+
+interface Enrollment extends TotpKey {
+  recovery_codes: string[];
+}
+
+/** Generate a key for this login, if it requires an authenticator that the user has not set up yet. */
+async function enroll({ constraints, requestId, namespace }: PendingMfaLogin): Promise<Enrollment | null> {
+  const factor = constraints.flat().find((factor) => factor.self_enrollment_enabled);
+  if (!factor) return null;
+  const body = { mfa_request_id: requestId, mfa_method_id: factor.id };
+  return (await apiRequest<Enrollment>("POST", "identity/mfa/login-enrollment", body, { token: "", namespace })).data;
+}
+
+/** Renders the MFA step of a login, including first-time TOTP enrollment and recovery codes. */
+export function MfaForm({ pendingMfa, onCancel, onDone }: Props): JSX.Element {
+  const enrollment = useQuery(() => enroll(pendingMfa), [pendingMfa.requestId]);
+  /** A completed login, whose session begins when the user has saved the new recovery codes. */
+  const [completed, setCompleted] = useState<ApiResponse | null>(null);
+  const [recovering, setRecovering] = useState(false);
+  const [selectedIds, setSelectedIds] = useState(() => pendingMfa.constraints.map(([first]) => first?.id ?? ""));
+  const [codes, setCodes] = useState<Record<string, string>>({});
+  const factors = pendingMfa.constraints.map((alternatives, index) =>
+    alternatives.find(({ id }) => id === selectedIds[index]),
+  );
+  const finish = async (response: ApiResponse): Promise<void> => {
+    handleLoginResponse(response, pendingMfa.namespace, pendingMfa);
+    await onDone?.();
+  };
+  const enrolls = factors.some((factor) => factor?.self_enrollment_enabled);
+  const validate = async (): Promise<void> => {
+    const payload = factors.flatMap((factor) =>
+      factor ? [[factor.id, factor.uses_passcode ? [codes[factor.id]?.trim()] : []]] : [],
+    );
+    const body = { mfa_request_id: pendingMfa.requestId, mfa_payload: Object.fromEntries(payload) };
+    const { namespace } = pendingMfa;
+    const response = await apiRequest("POST", "sys/mfa/validate", body, { token: "", namespace }).catch((error) => {
+      throw toMfaError(
+        error as Error,
+        factors.some((factor) => factor?.uses_passcode),
+      );
+    });
+    if (enrolls) setCompleted(response);
+    else await finish(response);
+  };
+  if (completed && enrollment.value)
+    return <RecoveryCodes codes={enrollment.value.recovery_codes} onDone={() => finish(completed)} />;
+  // Phones show only digits for a TOTP code, but a recovery code has letters.
+  const recover = { label: "Use a recovery code", action: async () => setRecovering(true) };
+  const mayRecover = !recovering && !enrolls && factors.some((factor) => factor?.type === "totp");
+  return (
+    <Form action={validate} submitLabel="Log in" onCancel={onCancel} extraActions={mayRecover ? [recover] : []}>
+      {enrolls ? (
+        <QueryResult query={enrollment}>
+          {(key) =>
+            key ? (
+              <>
+                <p>
+                  This login requires two-factor authentication. Scan this with an authenticator app, or{" "}
+                  <a href={key.url}>open it there</a> on this phone.
+                </p>
+                <TotpKeyDisplay totpKey={key} />
+              </>
+            ) : null
+          }
+        </QueryResult>
+      ) : null}
+      {pendingMfa.constraints.map((alternatives, index) => {
+        const factor = factors[index];
+        return (
+          <div key={index}>
+            {alternatives.length > 1 ? (
+              <Select
+                label="Second factor"
+                value={factor?.id ?? ""}
+                options={alternatives.map((factor) => [factor.id, factorLabel(factor)])}
+                onValueChange={(id) =>
+                  setSelectedIds(selectedIds.map((previous, position) => (position === index ? id : previous)))
+                }
+              />
+            ) : null}
+            {factor?.uses_passcode ? (
+              <Field
+                label={`${recovering && factor.type === "totp" ? "Recovery code" : "Code"} for ${factorLabel(factor)}`}
+                required
+                autofocus={index === 0}
+                autocomplete="one-time-code"
+                inputMode={recovering ? "text" : "numeric"}
+                value={codes[factor.id] ?? ""}
+                onValueChange={(code) => setCodes({ ...codes, [factor.id]: code })}
+              />
+            ) : (
+              <p>After you click on “Log in”, confirm the login on your {factor?.type} device.</p>
+            )}
+          </div>
+        );
+      })}
+    </Form>
+  );
+}

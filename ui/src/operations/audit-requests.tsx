@@ -1,0 +1,88 @@
+import { Eye, List, type LucideIcon, Pencil, Trash2 } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { get } from "../api";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { Field } from "../components/field";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import { formatTimeAgo } from "../format";
+import { AUDIT_REQUESTS_PATH } from "./paths";
+
+const FILTERS = [
+  ["reads", "Who has read secrets"],
+  ["logins", "Who has logged in"],
+  ["refusals", "What was refused"],
+  ["all", "All requests"],
+] as const;
+
+const INITIAL_LIMIT = 50;
+const MAX_LIMIT = 1000;
+
+interface AuditEntry {
+  time: string;
+  identity: string;
+  address: string;
+  operation: string;
+  path: string;
+  refused: boolean;
+}
+
+const OPERATION_ICONS: Record<string, LucideIcon> = { read: Eye, list: List, scan: List, delete: Trash2 };
+
+/** Lists the latest requests in the audit log, filtered by kind and path. */
+export function AuditRequestsCard(): JSX.Element {
+  const [kind, setKind] = useState("reads");
+  const [path, setPath] = useState("");
+  const [limit, setLimit] = useState(INITIAL_LIMIT);
+  const query = useQuery(async () => {
+    const query = new URLSearchParams({ kind, path, limit: String(limit) });
+    return (await get<{ requests: AuditEntry[] }>(`${AUDIT_REQUESTS_PATH}?${query}`)).requests;
+  }, [kind, path, limit]);
+  return (
+    <Card title="Last requests">
+      <div class="sides">
+        <Select label="Show" value={kind} options={FILTERS} onValueChange={setKind} />
+        <Field
+          label="Path"
+          type="search"
+          placeholder="secret/shop/"
+          onValueChange={() => {}}
+          onChange={(event) => setPath(event.currentTarget.value)}
+          hint="Press Enter to search. With a slash at the end, it means all that is below."
+        />
+      </div>
+      <QueryResult query={query}>
+        {(requests) =>
+          requests.length ? (
+            <>
+              <ul class="list">
+                {requests.map((entry, index) => (
+                  <ListItem
+                    key={index}
+                    icon={OPERATION_ICONS[entry.operation] ?? Pencil}
+                    name={entry.path}
+                    subtitle={`${entry.identity || "Nobody known"}, ${entry.operation}, ${formatTimeAgo(entry.time)}, from ${entry.address}`}
+                  >
+                    {entry.refused ? <Badge kind="bad">refused</Badge> : null}
+                  </ListItem>
+                ))}
+              </ul>
+              {requests.length === limit && limit < MAX_LIMIT ? (
+                <p>
+                  <Button label="Show more" onClick={() => setLimit(Math.min(4 * limit, MAX_LIMIT))} />
+                </p>
+              ) : null}
+            </>
+          ) : (
+            <p class="quiet">The log shows nothing like this.</p>
+          )
+        }
+      </QueryResult>
+    </Card>
+  );
+}

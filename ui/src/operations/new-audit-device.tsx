@@ -1,0 +1,82 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { encodePath, post } from "../api";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { Select } from "../components/select";
+import { AUDIT_DEVICES_PATH } from "./paths";
+
+/** The audit device types, each with the option that sets its target. */
+const DEVICE_TYPES: Record<
+  string,
+  { title: string; option: string; label: string; defaultValue: string; hint: string }
+> = {
+  file: {
+    title: "a file of the server",
+    option: "file_path",
+    label: "File",
+    defaultValue: "/var/log/caveau/audit.log",
+    hint: "Only a file can be searched on this page.",
+  },
+  syslog: {
+    title: "syslog",
+    option: "tag",
+    label: "Program name",
+    defaultValue: "caveau",
+    hint: "It is in front of each entry.",
+  },
+  socket: {
+    title: "a socket",
+    option: "address",
+    label: "Address",
+    defaultValue: "",
+    hint: "Host and port, such as logs.home.lan:5170.",
+  },
+  http: {
+    title: "a log server (HTTP)",
+    option: "uri",
+    label: "Address",
+    defaultValue: "",
+    hint: "Such as https://logs.home.lan/in.",
+  },
+};
+const ROTATE_AFTER_BYTES = 100 * 2 ** 20;
+
+export function NewAuditDeviceForm({
+  onCreated,
+  onClose,
+}: {
+  onCreated: () => void;
+  onClose: () => void;
+}): JSX.Element {
+  const [type, setType] = useState("file");
+  const [target, setTarget] = useState("");
+  const { option, label, defaultValue, hint } = DEVICE_TYPES[type] as (typeof DEVICE_TYPES)[string];
+  const create = async (): Promise<void> => {
+    // Rotate the file: if the disk fills up, the server rejects the requests that it cannot audit.
+    const rotation = type === "file" ? { rotate_bytes: String(ROTATE_AFTER_BYTES), rotate_max_files: "10" } : {};
+    await post(`${AUDIT_DEVICES_PATH}/${encodePath(type)}`, {
+      type,
+      options: { [option]: target || defaultValue, ...rotation },
+    });
+    onCreated();
+  };
+  return (
+    <Form action={create} submitLabel="Create" onCancel={onClose}>
+      <Select
+        label="Record to"
+        value={type}
+        options={Object.entries(DEVICE_TYPES).map(([deviceType, { title }]) => [deviceType, title])}
+        onValueChange={setType}
+      />
+      <Field
+        label={label}
+        required={!defaultValue}
+        placeholder={defaultValue}
+        value={target}
+        onValueChange={setTarget}
+        hint={hint}
+      />
+    </Form>
+  );
+}

@@ -1,0 +1,75 @@
+import { RotateCcw } from "lucide-preact";
+import type { JSX } from "preact";
+import { useId, useState } from "preact/hooks";
+import { uploadFile } from "../api";
+import { Button } from "../components/button";
+import { DialogButton } from "../components/dialog-button";
+import { Form } from "../components/form";
+import { formatDateTime, formatTimeAgo } from "../format";
+import { SNAPSHOT_PATH } from "./paths";
+import { readSnapshotTime } from "./snapshot-time";
+
+interface SnapshotFile {
+  file: File;
+  /** When the snapshot was taken, if its metadata could be read. */
+  time: string | null;
+}
+
+/** Renders a button that uploads a snapshot, replacing all data on the server. */
+export function RestoreSnapshotButton(): JSX.Element {
+  return (
+    <DialogButton label="Restore a snapshot" icon={RotateCcw}>
+      {(close) => <RestoreSnapshotForm onClose={close} />}
+    </DialogButton>
+  );
+}
+
+/** Lets the user choose a snapshot file, shows its age, and uploads it on confirmation. */
+function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element {
+  const [snapshot, setSnapshot] = useState<SnapshotFile | null>(null);
+  const [restored, setRestored] = useState(false);
+  const id = useId();
+  const handleFile = async (file: File | undefined): Promise<void> =>
+    setSnapshot(file ? { file, time: await readSnapshotTime(file) } : null);
+  const stateDescription = snapshot?.time ? `that of ${formatDateTime(snapshot.time)}` : "that of the snapshot";
+  if (restored) {
+    return (
+      <>
+        <p role="status">
+          The state of the server is {stateDescription} again. You may have to log in, with the password of then.
+        </p>
+        <div class="buttons">
+          <Button label="Continue" kind="main" onClick={() => location.reload()} />
+        </div>
+      </>
+    );
+  }
+  const restore = async (): Promise<void> => {
+    if (snapshot) await uploadFile(SNAPSHOT_PATH, snapshot.file);
+    setRestored(true);
+  };
+  return (
+    <Form submitLabel="Replace all data" danger hideSubmit={!snapshot} action={restore} onCancel={onClose}>
+      <div class="field">
+        <label for={id}>File</label>
+        <input
+          id={id}
+          type="file"
+          accept=".snap,.gz"
+          onChange={(event) => void handleFile(event.currentTarget.files?.[0])}
+        />
+      </div>
+      {snapshot ? (
+        <p>
+          <strong>
+            What anybody has written since{" "}
+            {snapshot.time ? `${formatDateTime(snapshot.time)} (${formatTimeAgo(snapshot.time)})` : "then"} will be lost
+          </strong>
+          : secrets, people, passwords and rights. If you may need them again, take a snapshot first.
+        </p>
+      ) : (
+        <p>This replaces everything on this server, for everybody. First you see how old the snapshot is.</p>
+      )}
+    </Form>
+  );
+}

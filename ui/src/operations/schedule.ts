@@ -1,0 +1,44 @@
+// API calls for automated snapshot schedules.
+
+import { encodePath, get, listKeys, post, remove } from "../api";
+import { SNAPSHOT_CONFIG_PATH } from "./paths";
+
+const SNAPSHOT_STATUS_PATH = "sys/storage/raft/snapshot-auto/status";
+
+/** A schedule's configuration and status. Timestamps are empty until they apply. */
+export interface Schedule {
+  name: string;
+  /** In seconds. */
+  interval: number;
+  retain: number;
+  storage_type: string;
+  path_prefix: string;
+  aws_s3_bucket?: string;
+  last_good_snapshot: string;
+  last_snapshot_error: string;
+  last_snapshot_url: string;
+  next_snapshot_start: string;
+  /** The start time of the snapshot in progress. */
+  snapshot_start: string;
+}
+
+/** List the snapshot schedules, each with its status. */
+export async function listSchedules(): Promise<Schedule[]> {
+  const readSchedule = async (name: string): Promise<Schedule> => {
+    const [config, status] = await Promise.all([
+      get<Schedule>(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`),
+      get<Schedule>(`${SNAPSHOT_STATUS_PATH}/${encodePath(name)}`),
+    ]);
+    return { ...config, ...status, name };
+  };
+  return Promise.all((await listKeys(SNAPSHOT_CONFIG_PATH)).map(readSchedule));
+}
+
+/** Create or update a schedule. `settings` uses the API's field names. */
+export const writeSchedule = async (name: string, settings: Record<string, string>): Promise<void> =>
+  void (await post(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`, settings));
+
+/** Trigger a snapshot with an empty update, since the server takes one after every write to a schedule. */
+export const takeSnapshotNow = (name: string): Promise<void> => writeSchedule(name, {});
+
+export const deleteSchedule = (name: string): Promise<void> => remove(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`);

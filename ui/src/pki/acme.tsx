@@ -1,0 +1,107 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { type Data, encodePath, get, listKeys, nullOnClientError, post } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Badge } from "../components/badge";
+import { Card } from "../components/card";
+import { ConfirmButton } from "../components/confirm-button";
+import { DescriptionList } from "../components/description-list";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { Select } from "../components/select";
+import { session } from "../session";
+
+interface AcmeConfig {
+  enabled: boolean;
+  default_directory_policy: string;
+}
+
+const ROLE_POLICY_PREFIX = "role:";
+
+/** Shows a PKI mount's ACME status and directory URL, with controls to enable or disable ACME. */
+export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
+  const [configPath, clusterPath] = [`${mount}config/acme`, `${mount}config/cluster`];
+  const query = useQuery(async () => {
+    const [settings, clusterConfig, roles, may] = await Promise.all([
+      nullOnClientError(get<AcmeConfig>(encodePath(configPath))),
+      nullOnClientError(get<{ path?: string }>(encodePath(clusterPath))),
+      nullOnClientError(listKeys(`${encodePath(mount)}roles`)),
+      fetchCapabilities(configPath, clusterPath),
+    ]);
+    const path = clusterConfig?.path?.replace(/\/+$/, "") ?? "";
+    return {
+      settings,
+      path,
+      roles: roles ?? [],
+      mayChange: may(configPath, "update") && (path !== "" || may(clusterPath, "update")),
+    };
+  }, []);
+  const saveConfig = async (settings: Data): Promise<void> => {
+    await post(encodePath(configPath), settings);
+    query.reload();
+  };
+  const enableAcme = async (role: string): Promise<void> => {
+    if (!query.value?.path) {
+      const namespace = session.namespace && `${session.namespace.replace(/\/$/, "")}/`;
+      await post(encodePath(clusterPath), {
+        path: `${location.origin}/v1/${encodePath(namespace + mount).replace(/\/$/, "")}`,
+      });
+    }
+    await saveConfig({ enabled: true, allowed_roles: [role], default_directory_policy: ROLE_POLICY_PREFIX + role });
+  };
+  return (
+    <QueryResult query={query}>
+      {({ settings, path, roles, mayChange }) =>
+        !settings ? null : (
+          <Card
+            title="Certificates that renew themselves"
+            actions={
+              settings.enabled && mayChange ? (
+                <ConfirmButton
+                  label="Turn ACME off"
+                  question="Programs can then no longer renew their certificates, which stay valid until they end."
+                  action={() => saveConfig({ enabled: false })}
+                />
+              ) : null
+            }
+          >
+            <p>
+              With ACME, programs such as Caddy, Traefik and certbot get certificates from here by themselves. They need
+              no token, but prove that a name is theirs.
+            </p>
+            {settings.enabled ? (
+              <DescriptionList
+                items={[
+                  ["ACME", <Badge kind="good">on</Badge>],
+                  ["Address for programs", <code>{`${path}/acme/directory`}</code>],
+                  [
+                    "Role",
+                    settings.default_directory_policy.startsWith(ROLE_POLICY_PREFIX)
+                      ? settings.default_directory_policy.slice(ROLE_POLICY_PREFIX.length)
+                      : null,
+                  ],
+                ]}
+              />
+            ) : !mayChange ? (
+              <p class="quiet">ACME is off.</p>
+            ) : roles.length ? (
+              <EnableAcmeForm roles={roles} action={enableAcme} />
+            ) : (
+              <p class="quiet">Create a role first. It says for which names.</p>
+            )}
+          </Card>
+        )
+      }
+    </QueryResult>
+  );
+}
+
+function EnableAcmeForm({ roles, action }: { roles: string[]; action: (role: string) => Promise<void> }): JSX.Element {
+  const [role, setRole] = useState(roles[0] ?? "");
+  return (
+    <Form submitLabel="Turn ACME on" secondary action={() => action(role)}>
+      <Select label="Role" value={role} options={roles.map((name) => [name, name])} onValueChange={setRole} />
+    </Form>
+  );
+}

@@ -1,0 +1,40 @@
+import { BadgeCheck } from "lucide-preact";
+import type { JSX } from "preact";
+import { fetchCapabilities } from "../capabilities";
+import { EmptyState } from "../components/empty-state";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { listMounts } from "../engines/mounts";
+import { IssuedCertificates } from "./issued-certificates";
+import { PkiSetupWizard } from "./setup-wizard";
+
+const PKI_MOUNT_PATH = "sys/mounts/pki";
+
+/** Lists the certificates of every PKI mount, or shows the setup wizard if there is no mount. */
+export function CertificatesPage(): JSX.Element {
+  const query = useQuery(async () => {
+    const [pkiMounts, may] = await Promise.all([listMounts("secret", "pki"), fetchCapabilities(PKI_MOUNT_PATH)]);
+    return { pkiMounts, mayEnable: may(PKI_MOUNT_PATH, "update") };
+  }, []);
+  return (
+    <>
+      <PageTitle text="Certificates" description="For your servers and devices, from an authority of your own." />
+      <QueryResult query={query}>
+        {({ pkiMounts, mayEnable }) =>
+          pkiMounts.length ? (
+            pkiMounts.map(({ path }) => <IssuedCertificates key={path} mount={path} />)
+          ) : mayEnable ? (
+            <PkiSetupWizard onDone={query.reload} />
+          ) : (
+            <EmptyState
+              icon={BadgeCheck}
+              title="There are no certificates that you may use"
+              text="Ask an administrator for a policy that allows them, or to create an authority here."
+            />
+          )
+        }
+      </QueryResult>
+    </>
+  );
+}

@@ -1,0 +1,146 @@
+import { BadgeCheck, Ban, Download, Plus } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { encodePath, get, hasStatus, listKeys, listWithInfo, nullOnClientError, post } from "../api";
+import { fetchAclRules, fetchCapabilities } from "../capabilities";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
+import { ConfirmButton } from "../components/confirm-button";
+import { DialogButton } from "../components/dialog-button";
+import { saveTextAsFile } from "../components/download";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { RelativeTime } from "../components/relative-time";
+import { showErrorToast, showToast } from "../components/toast";
+import { VirtualList } from "../components/virtual-list";
+import { secondsUntil } from "../format";
+import { routeHref } from "../router";
+import { type Certificate, listCertificates } from "./certificates-api";
+import { NewCertificateForm } from "./new-certificate";
+import { PkiSetupWizard } from "./setup-wizard";
+
+const isRevokedOrExpired = ({ revoked, notAfter }: Certificate): boolean => revoked || secondsUntil(notAfter) <= 0;
+
+/** Derive role names from the token's rules for `issue/ROLE`, for users who cannot list roles. */
+async function rolesFromAclRules(mount: string): Promise<string[]> {
+  const prefix = `${mount}issue/`;
+  const rules = (await fetchAclRules()).filter(({ path, isPrefix }) => !isPrefix && path.startsWith(prefix));
+  return rules.map(({ path }) => path.slice(prefix.length));
+}
+
+/** Fetch a mount's leaf certificates, the roles that the token can issue with, and its related capabilities. */
+async function fetchMountOverview(mount: string) {
+  const path = encodePath(mount);
+  const [listResult, may, issuers, listedRoles] = await Promise.all([
+    listCertificates(mount).catch((error: Error) => {
+      if (hasStatus(error, 403)) return error;
+      throw error;
+    }),
+    fetchCapabilities(`${mount}revoke`, `${mount}roles/new`, `${mount}root/generate/internal`),
+    nullOnClientError(listWithInfo<{ serial_number: string }>(`${path}issuers`)),
+    nullOnClientError(listKeys(`${path}roles`)),
+  ]);
+  const roles = listedRoles ?? (await rolesFromAclRules(mount));
+  const mayIssue = roles.length
+    ? await fetchCapabilities(...roles.map((role) => `${mount}issue/${role}`))
+    : () => false;
+  const usableRoles = roles.filter((role) => mayIssue(`${mount}issue/${role}`, "update"));
+  if (listResult instanceof Error && !usableRoles.length) throw listResult;
+  const certificates = listResult instanceof Error ? null : listResult;
+  const issuerSerials = Object.values(issuers?.key_info ?? {}).map((issuer) => issuer.serial_number);
+  return {
+    certificates: (certificates ?? []).filter(({ serial }) => !issuerSerials.includes(serial)),
+    mayList: certificates !== null,
+    mayRevoke: may(`${mount}revoke`, "update"),
+    roles: usableRoles,
+    /** Whether an issuer or a role is missing and the user may create it. */
+    incomplete:
+      (issuers?.keys.length === 0 && may(`${mount}root/generate/internal`, "update")) ||
+      (listedRoles?.length === 0 && may(`${mount}roles/new`, "create")),
+  };
+}
+
+/** Lists the certificates of a PKI mount, with actions to issue, download and revoke. */
+export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
+  const [showInactive, setShowInactive] = useState(false);
+  const query = useQuery(() => fetchMountOverview(mount), []);
+  const download = async ({ serial, name }: Certificate): Promise<void> => {
+    saveTextAsFile(
+      (await get<{ certificate: string }>(`${encodePath(mount)}cert/${serial}`)).certificate,
+      `${name}.pem`,
+    );
+  };
+  const revoke = async ({ serial, name }: Certificate): Promise<void> => {
+    await post(`${encodePath(mount)}revoke`, { serial_number: serial });
+    showToast(`The certificate of ${name} is revoked.`);
+    query.reload();
+  };
+  return (
+    <QueryResult query={query}>
+      {({ certificates, mayList, mayRevoke, roles, incomplete }) => {
+        const visible = showInactive
+          ? certificates
+          : certificates.filter((certificate) => !isRevokedOrExpired(certificate));
+        return (
+          <Card
+            title={mount}
+            actions={
+              <>
+                <a class="button" href={routeHref("authority", mount)}>
+                  Authority and roles
+                </a>
+                {roles.length ? (
+                  <DialogButton label="New certificate" icon={Plus} kind="main">
+                    {(close) => (
+                      <NewCertificateForm mount={mount} roles={roles} onCreated={query.reload} onDone={close} />
+                    )}
+                  </DialogButton>
+                ) : null}
+              </>
+            }
+          >
+            {incomplete ? <PkiSetupWizard mount={mount} onDone={query.reload} /> : null}
+            {certificates.some(isRevokedOrExpired) ? (
+              <Checkbox label="Show those that have ended too" checked={showInactive} onChange={setShowInactive} />
+            ) : null}
+            {visible.length ? (
+              <VirtualList label={`Certificates of ${mount}`} items={visible}>
+                {(certificate, attributes) => (
+                  <ListItem icon={BadgeCheck} name={certificate.name} subtitle={certificate.serial} {...attributes}>
+                    <Badge kind={certificate.revoked ? "bad" : undefined}>
+                      {certificate.revoked ? "revoked" : <RelativeTime time={certificate.notAfter} warn />}
+                    </Badge>
+                    <Button
+                      label={`Download the certificate of ${certificate.name}`}
+                      icon={Download}
+                      iconOnly
+                      kind="bare"
+                      onClick={() => void download(certificate).catch(showErrorToast)}
+                    />
+                    {mayRevoke && !isRevokedOrExpired(certificate) ? (
+                      <ConfirmButton
+                        label="Revoke"
+                        icon={Ban}
+                        question={`Revoke the certificate of ${certificate.name}? Nobody can undo this.`}
+                        action={() => revoke(certificate)}
+                      />
+                    ) : null}
+                  </ListItem>
+                )}
+              </VirtualList>
+            ) : incomplete ? null : (
+              <p class="quiet">
+                {mayList
+                  ? "No certificate is valid."
+                  : "You may create certificates here, but not see a list of them. Keep their files."}
+              </p>
+            )}
+          </Card>
+        );
+      }}
+    </QueryResult>
+  );
+}

@@ -1,0 +1,45 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { Checkbox } from "../components/checkbox";
+import { Collapsible } from "../components/collapsible";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { createRootCa, guessDomain, parseDomains } from "./ca-api";
+
+interface Props {
+  /** The PKI mount to use. If omitted, the user enters a mount path. */
+  mount?: string | undefined;
+  /** Called with the mount path and the domain text that the user entered. */
+  onCreated: (mount: string, domain: string) => void;
+}
+
+/** Renders the form that generates a root CA. */
+export function NewCaForm({ mount, onCreated }: Props): JSX.Element {
+  const [name, setName] = useState("Home CA");
+  const [domain, setDomain] = useState(guessDomain(location.hostname));
+  const [constrained, setConstrained] = useState(true);
+  const [ttl, setTtl] = useState("3650d");
+  const [path, setPath] = useState(mount ?? "pki");
+  const create = async (): Promise<void> => {
+    await createRootCa({ mount: path, name, domains: constrained ? parseDomains(domain) : [], ttl });
+    onCreated(`${path.replace(/\/*$/, "")}/`, domain);
+  };
+  return (
+    <Form action={create} submitLabel="Create the authority">
+      <Field label="Name" required value={name} onValueChange={setName} hint="Your devices show it." />
+      <Field
+        label="Domain of your network"
+        required
+        value={domain}
+        onValueChange={setDomain}
+        hint="The end of all host names, such as home.lan for nas.home.lan."
+      />
+      <Collapsible label="More settings">
+        <Checkbox label="Devices trust it only for this domain" checked={constrained} onChange={setConstrained} />
+        <p class="quiet">Otherwise, whoever steals its key can impersonate every website to your devices.</p>
+        <Field label="Lifetime" required value={ttl} onValueChange={setTtl} hint="Such as 3650d." />
+        {mount ? null : <Field label="Path" required value={path} onValueChange={setPath} />}
+      </Collapsible>
+    </Form>
+  );
+}

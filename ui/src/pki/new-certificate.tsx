@@ -1,0 +1,119 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { encodePath, post } from "../api";
+import { Button } from "../components/button";
+import { DownloadLink } from "../components/download";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { Select } from "../components/select";
+import { parseNameList } from "../format";
+import { useUnsavedChangesWarning } from "../router";
+
+interface IssueResponse {
+  certificate: string;
+  private_key: string;
+  ca_chain?: string[];
+}
+
+interface CertificateFiles {
+  name: string;
+  chain: string;
+  key: string;
+}
+
+interface Props {
+  mount: string;
+  roles: string[];
+  domain?: string;
+  onCreated: () => void;
+  /** Called when the user is finished. If omitted, the form offers to issue another certificate. */
+  onDone?: () => void;
+}
+
+/** Issues a certificate with a new private key, and offers both for download. */
+export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreated, onDone }: Props): JSX.Element {
+  const [role, setRole] = useState(roles[0] ?? "");
+  const [name, setName] = useState("");
+  const [addresses, setAddresses] = useState("");
+  const [ttl, setTtl] = useState("");
+  const [files, setFiles] = useState<CertificateFiles | null>(null);
+  const create = async (): Promise<void> => {
+    const response = await post<IssueResponse>(`${encodePath(mount)}issue/${encodeURIComponent(role)}`, {
+      common_name: name,
+      ip_sans: parseNameList(addresses),
+      ...(ttl ? { ttl } : {}),
+    });
+    setFiles({
+      name,
+      chain: [response.certificate, ...(response.ca_chain ?? [])].join("\n"),
+      key: response.private_key,
+    });
+    onCreated();
+  };
+  if (files) return <CertificateDownloads files={files} onDone={onDone} onRestart={() => setFiles(null)} />;
+  return (
+    <Form action={create} submitLabel="Create the certificate" onCancel={onDone}>
+      {roles.length > 1 ? (
+        <Select
+          label="Role"
+          value={role}
+          options={roles.map((roleName) => [roleName, roleName])}
+          onValueChange={setRole}
+        />
+      ) : null}
+      <Field label="Host name" required placeholder={`nas.${domain}`} value={name} onValueChange={setName} />
+      <Field
+        label="IP addresses"
+        value={addresses}
+        onValueChange={setAddresses}
+        hint="Only if you also open the server by its address, such as 192.168.0.5."
+      />
+      <Field
+        label="Lifetime"
+        value={ttl}
+        onValueChange={setTtl}
+        hint="Such as 90d. By default, as long as the role allows."
+      />
+    </Form>
+  );
+}
+
+interface CertificateDownloadsProps extends Pick<Props, "onDone"> {
+  files: CertificateFiles;
+  onRestart: () => void;
+}
+
+/**
+ * Offers a new certificate and its key for download. Warns before leaving, because the server does not keep the key.
+ */
+function CertificateDownloads({
+  files: { name, chain, key },
+  onDone,
+  onRestart,
+}: CertificateDownloadsProps): JSX.Element {
+  const [keyDownloaded, setKeyDownloaded] = useState(false);
+  useUnsavedChangesWarning(!keyDownloaded, "Leave without the private key? Nobody can download it later.");
+  return (
+    <div role="status">
+      <p>
+        <strong>The certificate for {name} is ready.</strong> The server does not keep its private key, so download it
+        now. Your server needs both files.
+      </p>
+      <div class="buttons">
+        <DownloadLink
+          name={`${name}.key`}
+          text={key}
+          label="Download the key"
+          kind="main"
+          onClick={() => setKeyDownloaded(true)}
+        />
+        <DownloadLink name={`${name}.pem`} text={chain} label="Download the certificate" />
+        <Button
+          label={onDone ? "Done" : "Create another one"}
+          disabled={!keyDownloaded}
+          onClick={onDone ?? onRestart}
+        />
+      </div>
+    </div>
+  );
+}

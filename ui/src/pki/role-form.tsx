@@ -1,0 +1,59 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { Checkbox } from "../components/checkbox";
+import { Collapsible } from "../components/collapsible";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { Select } from "../components/select";
+import { formatTtl, parseDomains, type PkiRole, writeRole } from "./ca-api";
+
+const KEY_TYPES = [
+  ["ec", "EC, for all current devices"],
+  ["rsa", "RSA, for old devices"],
+] as const;
+
+interface Props {
+  mount: string;
+  /** The role to edit. Omit it to create one. */
+  role?: PkiRole;
+  domain?: string;
+  onSaved: () => void;
+}
+
+/** Renders the form that creates or edits a PKI role. */
+export function RoleForm({ mount, role, domain = "", onSaved }: Props): JSX.Element {
+  const [name, setName] = useState(role?.name ?? "servers");
+  const [allowedDomains, setAllowedDomains] = useState(role?.allowed_domains.join(", ") ?? domain);
+  const [ttl, setTtl] = useState(role ? formatTtl(role.max_ttl) : "365d");
+  const [allowIpSans, setAllowIpSans] = useState(role?.allow_ip_sans ?? true);
+  const [keyType, setKeyType] = useState(role?.key_type ?? "ec");
+  const save = async (): Promise<void> => {
+    await writeRole(mount, name, { domains: parseDomains(allowedDomains), allowIpSans, keyType, ttl }, role);
+    onSaved();
+  };
+  const keyOptions = KEY_TYPES.some(([type]) => type === keyType)
+    ? KEY_TYPES
+    : [...KEY_TYPES, [keyType, keyType] as const];
+  return (
+    <Form action={save} submitLabel={role ? "Save" : "Create the role"}>
+      {role ? null : <Field label="Name" required value={name} onValueChange={setName} />}
+      <Field
+        label="Domains"
+        required
+        value={allowedDomains}
+        onValueChange={setAllowedDomains}
+        hint="Certificates can be for these names and all below them."
+      />
+      <Field
+        label="Lifetime"
+        value={ttl}
+        onValueChange={setTtl}
+        hint="How long its certificates are valid at most, such as 90d."
+      />
+      <Collapsible label="More settings">
+        <Checkbox label="Also for IP addresses" checked={allowIpSans} onChange={setAllowIpSans} />
+        <Select label="Keys" value={keyType} options={keyOptions} onValueChange={setKeyType} />
+      </Collapsible>
+    </Form>
+  );
+}

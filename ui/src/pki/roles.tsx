@@ -1,0 +1,85 @@
+import { FileBadge, Pencil, Plus, Trash2 } from "lucide-preact";
+import type { JSX } from "preact";
+import { encodePath, hasStatus, remove } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Card } from "../components/card";
+import { ConfirmButton } from "../components/confirm-button";
+import { DialogButton } from "../components/dialog-button";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { showToast } from "../components/toast";
+import { formatDuration } from "../format";
+import { listRoles, type PkiRole } from "./ca-api";
+import { RoleForm } from "./role-form";
+
+const describeRole = ({ allowed_domains, allow_any_name, max_ttl }: PkiRole): string =>
+  [
+    allow_any_name ? "any name" : allowed_domains.join(", ") || "no name",
+    max_ttl ? `at most ${formatDuration(max_ttl)}` : "",
+  ]
+    .filter(Boolean)
+    .join(", ");
+
+/** Lists a PKI mount's roles, with actions to create, edit and delete them. Renders nothing on a 403. */
+export function RolesCard({ mount }: { mount: string }): JSX.Element | null {
+  const query = useQuery(async () => {
+    const may = await fetchCapabilities(`${mount}roles/new`);
+    return {
+      roles: await listRoles(mount),
+      mayWrite: may(`${mount}roles/new`, "update"),
+      mayDelete: may(`${mount}roles/new`, "delete"),
+    };
+  }, []);
+  const handleSaved = (close: () => void): void => {
+    close();
+    showToast("The role is saved.");
+    query.reload();
+  };
+  const deleteRole = async ({ name }: PkiRole): Promise<void> => {
+    await remove(`${encodePath(mount)}roles/${encodeURIComponent(name)}`);
+    showToast(`The role ${name} is deleted.`);
+    query.reload();
+  };
+  if (hasStatus(query.error, 403)) return null; // the rest of the page needs no permissions
+  return (
+    <QueryResult query={query}>
+      {({ roles, mayWrite, mayDelete }) => (
+        <Card
+          title="Roles"
+          actions={
+            mayWrite ? (
+              <DialogButton label="New role" icon={Plus}>
+                {(close) => <RoleForm mount={mount} onSaved={() => handleSaved(close)} />}
+              </DialogButton>
+            ) : null
+          }
+        >
+          {roles.length ? (
+            <ul class="list">
+              {roles.map((role) => (
+                <ListItem key={role.name} icon={FileBadge} name={role.name} subtitle={describeRole(role)}>
+                  {mayWrite ? (
+                    <DialogButton label={`Change ${role.name}`} icon={Pencil} iconOnly kind="bare">
+                      {(close) => <RoleForm mount={mount} role={role} onSaved={() => handleSaved(close)} />}
+                    </DialogButton>
+                  ) : null}
+                  {mayDelete ? (
+                    <ConfirmButton
+                      label="Delete"
+                      icon={Trash2}
+                      question={`Delete the role ${role.name}? Its certificates stay valid.`}
+                      action={() => deleteRole(role)}
+                    />
+                  ) : null}
+                </ListItem>
+              ))}
+            </ul>
+          ) : (
+            <p class="quiet">Without a role, nobody can get a certificate. Create one for your servers.</p>
+          )}
+        </Card>
+      )}
+    </QueryResult>
+  );
+}

@@ -1,0 +1,89 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { listKeys } from "../api";
+import { Card } from "../components/card";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { NewCaForm } from "./new-ca-form";
+import { NewCertificateForm } from "./new-certificate";
+import { RoleForm } from "./role-form";
+import { TrustInstructions } from "./trust-instructions";
+import "./setup-wizard.css";
+
+const STEPS = [
+  ["An authority", "It signs your certificates, and your devices trust it."],
+  ["A role", "It says which certificates people and programs can get."],
+  ["A certificate", "For a server, such as your NAS or router."],
+] as const;
+
+interface Props {
+  /** A PKI mount that lacks an issuer or a role. If omitted, the first step creates the mount. */
+  mount?: string;
+  /** Called when the user leaves the wizard. */
+  onDone: () => void;
+}
+
+/** Guides the user through creating a CA, a role and a certificate, starting at the first that is missing. */
+export function PkiSetupWizard({ mount: initialMount, onDone }: Props): JSX.Element {
+  const [mount, setMount] = useState(initialMount);
+  const [domain, setDomain] = useState("");
+  const [issued, setIssued] = useState(false);
+  const query = useQuery(async () => {
+    if (!mount) return { step: 0, roles: [] };
+    const [issuers, roles] = await Promise.all([listKeys(`${mount}issuers`), listKeys(`${mount}roles`)]);
+    return { step: !issuers.length ? 0 : !roles.length ? 1 : 2, roles };
+  }, [mount]);
+  return (
+    <QueryResult query={query}>
+      {({ step, roles }) => (
+        <>
+          <ol class="steps">
+            {STEPS.map(([title, description], index) => (
+              <li
+                key={title}
+                class={index < step ? "done" : undefined}
+                aria-current={index === step ? "step" : undefined}
+              >
+                <strong>{title}</strong>
+                <small class="quiet">{description}</small>
+              </li>
+            ))}
+          </ol>
+          {step === 0 ? (
+            <Card title="Create your authority">
+              <NewCaForm
+                mount={mount}
+                onCreated={(path, domain) => {
+                  setDomain(domain);
+                  setMount(path);
+                  query.reload();
+                }}
+              />
+            </Card>
+          ) : step === 1 ? (
+            <Card title="Create a role">
+              <RoleForm mount={mount ?? ""} domain={domain} onSaved={query.reload} />
+            </Card>
+          ) : (
+            <>
+              <Card title="Create a certificate">
+                <NewCertificateForm
+                  mount={mount ?? ""}
+                  roles={roles}
+                  domain={domain}
+                  onCreated={() => setIssued(true)}
+                  onDone={onDone}
+                />
+              </Card>
+              {issued ? (
+                <Card title="Let your devices trust it">
+                  <TrustInstructions mount={mount ?? ""} />
+                </Card>
+              ) : null}
+            </>
+          )}
+        </>
+      )}
+    </QueryResult>
+  );
+}

@@ -1,0 +1,51 @@
+import type { JSX } from "preact";
+import { encodePath } from "../api";
+import { Collapsible } from "../components/collapsible";
+import { DescriptionList } from "../components/description-list";
+import { QrCode } from "../components/qr-code";
+import { LoopbackWarning, usePublicOrigin } from "../origin";
+import { routeHref } from "../router";
+import { session } from "../session";
+
+/** The page with CA installation instructions is `#/trust/MOUNT`. */
+export const TRUST_ROUTE = "trust";
+
+export const trustPageUrl = (origin: string, mount: string): string =>
+  `${origin}${location.pathname}${routeHref(TRUST_ROUTE, mount)}`;
+
+/** How to add a CA certificate to each system's trust store. */
+export const INSTALL_STEPS_BY_SYSTEM: [string, string][] = [
+  ["Windows", "Run as administrator: certutil -addstore Root ca.pem"],
+  ["macOS", "Open the file in Keychain Access, and set it to Always Trust."],
+  ["Debian, Ubuntu", "Copy it to /usr/local/share/ca-certificates/home.crt, and run update-ca-certificates."],
+  ["Fedora", "Copy it to /etc/pki/ca-trust/source/anchors/, and run update-ca-trust."],
+  ["Firefox", "Settings, Privacy & Security, View Certificates, Authorities, Import."],
+];
+
+/** Shows how to make devices trust a CA: a QR code for the trust page, a download link and manual steps. */
+export function TrustInstructions({ mount }: { mount: string }): JSX.Element {
+  const namespace = session.namespace && `${session.namespace.replace(/\/$/, "")}/`;
+  const origin = usePublicOrigin();
+  const url = trustPageUrl(origin, namespace + mount);
+  return (
+    <>
+      <p>
+        Each device has to know the authority once. It then trusts all its certificates. Scan this with a phone. Its
+        browser warns of this server, because it does not know it yet: go on, and the page shows the steps.
+      </p>
+      <QrCode text={url} label="QR code of the page with the steps" />
+      <p>
+        Or open <a href={url}>{url}</a> on the device.
+      </p>
+      <LoopbackWarning origin={origin} />
+      <p>
+        <a class="button" href={`/v1/${encodePath(namespace + mount)}ca/pem`} download="ca.pem">
+          Download the CA certificate
+        </a>
+      </p>
+      <Collapsible label="Install it on a computer">
+        <DescriptionList items={INSTALL_STEPS_BY_SYSTEM} />
+      </Collapsible>
+    </>
+  );
+}

@@ -1,0 +1,84 @@
+import type { ComponentChildren, JSX } from "preact";
+import { encodePath } from "../api";
+import { Brand } from "../components/brand";
+import { DescriptionList } from "../components/description-list";
+import { PageTitle } from "../components/page-title";
+import { INSTALL_STEPS_BY_SYSTEM } from "./trust-instructions";
+
+interface InstallGuide {
+  /** The path to download, relative to `/v1/MOUNT/`. */
+  file: string;
+  /** The download's file name. If omitted, the browser opens the file. */
+  name?: string;
+  instructions: ComponentChildren;
+}
+
+const IOS_GUIDE: InstallGuide = {
+  file: "ca/profile",
+  instructions: (
+    <>
+      <li>
+        Open Settings. At the top, it says <strong>Profile Downloaded</strong>: tap it, and then Install.
+      </li>
+      <li>
+        In Settings, General, About, <strong>Certificate Trust Settings</strong>, switch the certificate on.
+      </li>
+    </>
+  ),
+};
+
+const ANDROID_GUIDE: InstallGuide = {
+  file: "ca",
+  name: "ca.crt",
+  instructions: (
+    <>
+      <li>
+        In the settings, search for <strong>CA certificate</strong>. It is below Security, Encryption &amp; credentials.
+      </li>
+      <li>Install anyway, and choose ca.crt.</li>
+    </>
+  ),
+};
+
+const DESKTOP_GUIDE: InstallGuide = {
+  file: "ca/pem",
+  name: "ca.pem",
+  instructions: (
+    <li>
+      Install it:
+      <DescriptionList items={INSTALL_STEPS_BY_SYSTEM} />
+    </li>
+  ),
+};
+
+/** Choose the CA installation guide for a device. iPads identify as Macs, but no Mac has a touch screen. */
+export function installGuideFor(userAgent: string, touchPoints: number): InstallGuide {
+  if (/iPhone|iPad/.test(userAgent) || (userAgent.includes("Macintosh") && touchPoints > 1)) return IOS_GUIDE;
+  return userAgent.includes("Android") ? ANDROID_GUIDE : DESKTOP_GUIDE;
+}
+
+/** Renders the public page that explains how to install a mount's CA certificate on the visitor's device. */
+export function TrustCaPage({ mount }: { mount: string }): JSX.Element {
+  const { file, name, instructions } = installGuideFor(navigator.userAgent, navigator.maxTouchPoints);
+  return (
+    <main class="narrow" id="content" tabIndex={-1}>
+      <Brand />
+      <PageTitle text="Trust this server" />
+      <p>
+        Your device does not know this server yet, and therefore warns. This is done once. Only do it if somebody whom
+        you trust runs the server.
+      </p>
+      <ol>
+        <li>
+          <a class="button" href={`/v1/${encodePath(mount.replace(/\/*$/, "/"))}${file}`} download={name}>
+            Download the certificate
+          </a>
+        </li>
+        {instructions}
+        <li>
+          Then <a href="#/">open the page</a>. The warning is gone.
+        </li>
+      </ol>
+    </main>
+  );
+}

@@ -1,0 +1,42 @@
+import type { ComponentChildren, JSX } from "preact";
+import { useMemo } from "preact/hooks";
+import { Card } from "../components/card";
+import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import type { KvMount } from "../secrets/kv";
+import { describeRule } from "./describe-rule";
+import { parsePolicyRules } from "./policy-parser";
+
+interface Props {
+  text: string;
+  kvs: KvMount[];
+  /** Buttons next to the title. */
+  children?: ComponentChildren;
+}
+
+/** Renders a sentence for each rule of a policy that says what it allows. */
+export function PolicySummary({ text, kvs, children }: Props): JSX.Element {
+  const rules = useMemo(() => parsePolicyRules(text), [text]);
+  return (
+    <Card title="What it allows" actions={children}>
+      {rules ? (
+        <>
+          <TruncationNotice total={rules.length} />
+          {rules.length ? (
+            <ul>
+              {rules.slice(0, MAX_ROWS).map((rule, index) => (
+                <li key={index}>{describeRule(rule, kvs)}</li>
+              ))}
+            </ul>
+          ) : (
+            <p>Nothing, because there are no rules.</p>
+          )}
+          {rules.length > 1 ? (
+            <p class="quiet">If several rules match a path, only the most specific one counts.</p>
+          ) : null}
+        </>
+      ) : (
+        <p class="quiet">The rules are not complete yet, or the page cannot explain them.</p>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,73 @@
+// Hash-based routing. A route is `#/page/path`. Also guards against navigating away from unsaved changes.
+
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { encodePath } from "./api";
+
+/** Build the href of a route from its segments. */
+export const routeHref = (...segments: string[]): string => `#/${segments.map(encodePath).join("/")}`;
+
+export const navigate = (...segments: string[]): void => {
+  location.hash = routeHref(...segments);
+};
+
+/** The element id of the detail pane next to a list. */
+export const DETAIL_PANE_ID = "detail";
+
+/** Focus the detail pane, or else the main content, so that keyboard and screen reader users start there. */
+export const focusContent = (): void =>
+  (document.getElementById(DETAIL_PANE_ID) ?? document.getElementById("content"))?.focus();
+
+let unsavedMessage = "";
+
+/** Return the confirmation prompt for discarding unsaved changes, or "" if there are none. */
+export const unsavedChangesPrompt = (): string => unsavedMessage;
+
+/** Check whether there are unsaved changes, or a form with input that has not been submitted. */
+export const hasUnsavedInput = (): boolean => Boolean(unsavedMessage || document.querySelector("form[data-typed]"));
+
+/** While `isDirty`, ask for confirmation before the user navigates away or closes the tab. */
+export function useUnsavedChangesWarning(isDirty: boolean, message = "Leave without saving your changes?"): void {
+  useLayoutEffect(() => {
+    if (!isDirty) return;
+    const preventUnload = (event: Event): void => event.preventDefault();
+    unsavedMessage = message;
+    addEventListener("beforeunload", preventUnload);
+    return () => {
+      unsavedMessage = "";
+      removeEventListener("beforeunload", preventUnload);
+    };
+  }, [isDirty]);
+}
+
+/** Parse the URL's hash into a page name and a decoded path. */
+function currentRoute(): { page: string; path: string } {
+  const [, page = "", ...rest] = location.hash.split("/");
+  try {
+    return { page, path: decodeURIComponent(rest.join("/")) };
+  } catch {
+    return { page, path: "" };
+  }
+}
+
+/** Track the current route. Navigation confirms unsaved changes, scrolls to the top and focuses the content. */
+export function useRoute(): { page: string; path: string } {
+  const [route, setRoute] = useState(currentRoute);
+  useLayoutEffect(() => {
+    const handleHashChange = ({ oldURL }: HashChangeEvent): void => {
+      if (unsavedMessage && !confirm(unsavedMessage)) {
+        history.pushState(null, "", oldURL);
+        return;
+      }
+      setRoute(currentRoute());
+      scrollTo(0, 0);
+    };
+    addEventListener("hashchange", handleHashChange);
+    return () => removeEventListener("hashchange", handleHashChange);
+  }, []);
+  const previousRoute = useRef(route);
+  useEffect(() => {
+    if (previousRoute.current !== route) focusContent();
+    previousRoute.current = route;
+  }, [route]);
+  return route;
+}

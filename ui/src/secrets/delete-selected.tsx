@@ -1,0 +1,51 @@
+import type { JSX } from "preact";
+import { reloadIfForbidden } from "../capabilities";
+import { ConfirmButton } from "../components/confirm-button";
+import { showToast } from "../components/toast";
+import { describeRetention } from "../format";
+import type { KvMount } from "./kv";
+import { deleteAllVersions, deleteLatestVersion, restoreDeletedSecret, shouldDeleteAllVersions } from "./secrets-api";
+
+interface Props {
+  kv: KvMount;
+  /** The selected secrets, relative to the mount. */
+  names: string[];
+  mayDeleteMetadata: boolean;
+  mayRestore: boolean;
+  onChanged: () => void;
+}
+
+/** Renders the button that deletes the secrets selected in a folder. */
+export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore, onChanged }: Props): JSX.Element {
+  const allVersions = kv.versioned && shouldDeleteAllVersions(kv, { deleteMetadata: mayDeleteMetadata }, true);
+  const count = names.length === 1 ? "1 secret" : `${names.length} secrets`;
+  const undo = async (): Promise<void> => {
+    for (const name of names) await restoreDeletedSecret(kv, name);
+    onChanged();
+  };
+  const deleteSelected = async (): Promise<void> => {
+    try {
+      for (const name of names) await (allVersions ? deleteAllVersions : deleteLatestVersion)(kv, name);
+      showToast(`${count} deleted.`, allVersions && mayRestore ? undo : undefined);
+    } catch (error) {
+      showToast(`Not all are deleted: ${(error as Error).message}`);
+      reloadIfForbidden(error);
+    }
+    onChanged();
+  };
+  const retentionNote = allVersions
+    ? describeRetention(kv.retentionSeconds, mayRestore)
+    : kv.versioned
+      ? "Each can be restored on its page."
+      : "Nobody can restore them.";
+  if (!names.length) return <p class="quiet">Choose the secrets that you want to delete.</p>;
+  return (
+    <div class="buttons">
+      <ConfirmButton
+        label={`Delete ${count}`}
+        question={`Delete ${names.map((name) => name.split("/").pop()).join(", ")}? ${retentionNote}`}
+        action={deleteSelected}
+      />
+    </div>
+  );
+}

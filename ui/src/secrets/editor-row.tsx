@@ -1,0 +1,53 @@
+import { Dices, X } from "lucide-preact";
+import type { JSX } from "preact";
+import { Button } from "../components/button";
+import { Field } from "../components/field";
+import type { EditorRow } from "./editor-rows";
+import { isNonSensitive, isTotp } from "./value-kinds";
+
+interface Props {
+  row: EditorRow;
+
+  autofocus: boolean;
+  visible: boolean;
+  onChange: (patch: Partial<EditorRow>) => void;
+  onRemove: () => void;
+  onGenerate: () => void;
+}
+
+function valueHint({ key, text }: EditorRow): string | undefined {
+  if (isTotp(key, text))
+    return "The key that a site shows beside its QR code for one-time codes, or its otpauth:// address.";
+  return /^.+\n$/.test(text) ? "This value ends with a line break." : undefined;
+}
+
+/** Renders the key and value fields of one row in the secret editor. */
+export function EditorRowFields({ row, autofocus, visible, onChange, onRemove, onGenerate }: Props): JSX.Element {
+  const { key, text, json, stored } = row;
+  return (
+    <div class="entry">
+      <Field label="Name" value={key} onValueChange={(key) => onChange({ key, suggested: false })} />
+      <Field
+        label={json ? "Value (JSON)" : "Value"}
+        multiline
+        size={text.includes("\n") ? 6 : 1}
+        value={text}
+        hint={valueHint(row)}
+        autofocus={autofocus}
+        class={visible || !stored || isNonSensitive(key, text) ? "" : "covered"}
+        onValueChange={(text) => onChange({ text })}
+      />
+      <span class="buttons">
+        <Button label={`Generate ${key || "a value"}`} icon={Dices} iconOnly kind="bare" onClick={onGenerate} />
+        <Button
+          label={`Remove ${key || "this value"}`}
+          icon={X}
+          iconOnly
+          kind="bare"
+          disabled={!key && !text}
+          onClick={onRemove}
+        />
+      </span>
+    </div>
+  );
+}

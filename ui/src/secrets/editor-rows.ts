@@ -1,0 +1,67 @@
+// The rows of the secret editor. Values that are not strings are edited as JSON.
+
+import { type Data, parseJsonLossless } from "../api";
+import { formatValue } from "./diff";
+import { sortedEntries } from "./value-kinds";
+
+export interface EditorRow {
+  key: string;
+  text: string;
+  json: boolean;
+  /** Whether the value was loaded from the server, and is therefore masked. */
+  stored: boolean;
+  /** Whether the row was prefilled as a suggestion, and is therefore dropped if left empty. */
+  suggested: boolean;
+}
+
+export const EMPTY_ROW: EditorRow = { key: "", text: "", json: false, stored: false, suggested: false };
+
+/** The initial rows of a new secret. */
+export const SUGGESTED_ROWS: EditorRow[] = [
+  ...["username", "password"].map((key) => ({ ...EMPTY_ROW, key, suggested: true })),
+  EMPTY_ROW,
+];
+
+export const dataToRows = (data: Data, stored = true): EditorRow[] => [
+  ...sortedEntries(data).map(([key, value]) => ({
+    ...EMPTY_ROW,
+    key,
+    text: formatValue(value),
+    json: typeof value !== "string",
+    stored,
+  })),
+  EMPTY_ROW,
+];
+
+/** Convert rows to secret data, dropping empty rows. Throws on a missing or duplicate key, or invalid JSON. */
+export function rowsToData(rows: EditorRow[]): Data {
+  const data: Data = {};
+  for (const { key, text, json, suggested } of rows) {
+    if (!text && (!key || suggested)) continue;
+    if (!key) throw new Error("A value has no name.");
+    if (Object.hasOwn(data, key)) throw new Error(`There are two values with the name ${key}.`);
+    const value = json ? parseJsonValue(text, `The value of ${key}`) : text;
+    Object.defineProperty(data, key, { value, enumerable: true });
+  }
+  return data;
+}
+
+/** Parse JSON without rounding numbers. Error messages start with `subject`. */
+function parseJsonValue(text: string, subject: string): unknown {
+  try {
+    return parseJsonLossless(text);
+  } catch (error) {
+    throw new Error(
+      error instanceof SyntaxError ? `${subject} is not valid JSON.` : `${subject}: ${(error as Error).message}`,
+    );
+  }
+}
+
+/** Parse a whole secret. Throws unless the text is a JSON object. */
+export function parseSecretJson(text: string): Data {
+  const data = parseJsonValue(text, "This text");
+  if (typeof data !== "object" || data === null || Array.isArray(data)) {
+    throw new Error('A secret is a JSON object, such as {"username": "ann"}.');
+  }
+  return data as Data;
+}

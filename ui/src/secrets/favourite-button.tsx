@@ -1,0 +1,35 @@
+import { Star } from "lucide-preact";
+import type { JSX } from "preact";
+import { Button } from "../components/button";
+import { useQuery } from "../components/use-query";
+import { listFavourites, setFavourite } from "./favourites";
+
+interface Props {
+  /** The secret's path, including its mount. */
+  path: string;
+  bare?: boolean;
+  onChanged?: () => void;
+}
+
+/** Renders a star that toggles whether a secret is among the favourites on the dashboard. */
+export function FavouriteButton({ path, bare, onChanged }: Props): JSX.Element | null {
+  const query = useQuery(listFavourites, [path]);
+  if (!query.value) return null;
+  const isFavourite = query.value.includes(path);
+  const name = path.split("/").pop() ?? "";
+  const toggle = async (): Promise<void> => {
+    await setFavourite(path, !isFavourite);
+    query.reload();
+    onChanged?.();
+  };
+  return (
+    <Button
+      label={isFavourite ? `Remove ${name} from your favourites` : `Add ${name} to your favourites`}
+      icon={Star}
+      iconOnly
+      kind={bare ? "bare" : undefined}
+      data-on={isFavourite || undefined}
+      onClick={() => void toggle()}
+    />
+  );
+}

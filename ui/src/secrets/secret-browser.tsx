@@ -1,0 +1,63 @@
+import { KeyRound } from "lucide-preact";
+import type { JSX } from "preact";
+import { useCallback, useState } from "preact/hooks";
+import { nullOnClientError } from "../api";
+import { EmptyState } from "../components/empty-state";
+import { useWindowTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { useQuery } from "../components/use-query";
+import { endSessionIfTokenInvalid } from "../denials";
+import { fetchMountForPath } from "../engines/mounts";
+import { DETAIL_PANE_ID } from "../router";
+import { FolderPane } from "./folder";
+import { toKvMount } from "./kv";
+import { SecretDetail } from "./secret-detail";
+
+/** Renders a folder listing next to the open secret. `path` includes the mount. */
+export function SecretBrowser({ path }: { path: string }): JSX.Element {
+  const [reloadCount, setReloadCount] = useState(0);
+  const reloadFolder = useCallback(() => setReloadCount((count) => count + 1), []);
+  useWindowTitle(path.split("/").filter(Boolean).pop() ?? "Secrets");
+  const folderPath = path.replace(/[^/]*$/, "") || path;
+  const mount = useQuery(async () => {
+    const resolved = await nullOnClientError(fetchMountForPath(folderPath));
+    if (!resolved) await endSessionIfTokenInvalid();
+    if (!resolved) throw new Error("There is no such mount, or you may not use it.");
+    return { kv: toKvMount(resolved), folderPath };
+  }, [folderPath]);
+  const isStale = mount.value && mount.value.folderPath !== folderPath; // the mount of the new path is still loading
+  return (
+    <QueryResult query={isStale ? { reload: mount.reload } : mount}>
+      {({ kv }) => {
+        const name = path.slice(kv.path.length);
+        const folder = name.replace(/[^/]*$/, "");
+        const hasOpenSecret = name !== folder;
+        return (
+          <div class={hasOpenSecret ? "split open" : "split"}>
+            <div class="pane">
+              <FolderPane
+                key={kv.path + folder}
+                kv={kv}
+                folder={folder}
+                current={name}
+                reloadCount={reloadCount}
+                onChanged={reloadFolder}
+              />
+            </div>
+            <div class="detail" id={hasOpenSecret ? DETAIL_PANE_ID : undefined} tabIndex={-1}>
+              {hasOpenSecret ? (
+                <SecretDetail key={name} kv={kv} name={name} onChanged={reloadFolder} />
+              ) : (
+                <EmptyState
+                  icon={KeyRound}
+                  title="Choose a secret"
+                  text="Its values and earlier versions appear here."
+                />
+              )}
+            </div>
+          </div>
+        );
+      }}
+    </QueryResult>
+  );
+}

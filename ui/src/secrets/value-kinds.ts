@@ -1,0 +1,29 @@
+// Classifies a secret's values by key and content: sensitive or not, URL, or TOTP key.
+
+/** Keys whose values are shown unmasked. */
+const NON_SENSITIVE_KEY =
+  /^((user|login|host|db|database|server)[ _-]?(name)?|e-?mail([ _-]?address)?|ur[il]|web ?site|address|port|region)$/i;
+const HTTP_URL = /^https?:\/\//i;
+/** Credentials inside an otherwise harmless value, such as a password in a URL or a webhook token. */
+const EMBEDDED_CREDENTIAL = /:\/\/[^/]*@|[\w-]{20,}|[?&][^=]*(key|token|secret|sig|pass|code)[^=]*=/i;
+
+/** Check whether a value, such as a username or host, is safe to show unmasked. */
+export const isNonSensitive = (name: string, value: string): boolean =>
+  NON_SENSITIVE_KEY.test(name.trim()) && !EMBEDDED_CREDENTIAL.test(value);
+
+export const isHttpUrl = (value: string): boolean => HTTP_URL.test(value);
+
+export const isTotp = (name: string, value: string): boolean =>
+  /^otpauth:\/\/totp\//i.test(value) || /^(totp|otp|2fa|one-time (code|password))$/i.test(name.trim());
+
+/** The keys that are displayed first, in this order. */
+const KEY_ORDER = [/^(user|login)/i, /^e-?mail/i, /pass|^pin$/i, /^(totp|otp|2fa|one-time)/i, /^(ur[il]|web ?site)$/i];
+
+const keyRank = (name: string): number => {
+  const index = KEY_ORDER.findIndex((pattern) => pattern.test(name));
+  return index < 0 ? KEY_ORDER.length : index;
+};
+
+/** Return a secret's entries in display order: username, email, password, TOTP, URL, then the rest. */
+export const sortedEntries = <T>(data: Record<string, T>): [string, T][] =>
+  Object.entries(data).sort(([a], [b]) => keyRank(a) - keyRank(b));

@@ -1,0 +1,12 @@
+import { LockKeyhole } from "lucide-preact";
+import type { View } from "../view";
+import { TransitPage } from "./transit-page";
+
+export const transitView: View = {
+  name: "encryption",
+  title: "Encryption",
+  icon: LockKeyhole,
+  group: "",
+  page: TransitPage,
+  isVisible: (_, mounts) => mounts.some(({ type }) => type === "transit"),
+};

@@ -1,0 +1,31 @@
+import { expect, test } from "vitest";
+import { dueForRenewal } from "../../src/pki/certificates-api";
+
+const DAY_MS = 86_400_000;
+const inDays = (days: number): string => new Date(Date.now() + days * DAY_MS).toISOString();
+const certificate = (name: string, notBefore: number, notAfter: number, revoked = false) => ({
+  serial: `${name} ${notAfter}`,
+  name,
+  names: name,
+  notBefore: inDays(notBefore),
+  notAfter: inDays(notAfter),
+  revoked,
+});
+
+test("certificates that renew themselves are no concern, unless this has failed", () => {
+  const certificates = [
+    certificate("renews-later", -40, 50),
+    certificate("renewed", -80, 10),
+    certificate("renewed", -20, 70),
+    certificate("failed", -80, 10),
+    certificate("for-a-year", -320, 45),
+    certificate("replaced-by-a-revoked-one", -80, 10),
+    certificate("replaced-by-a-revoked-one", -20, 70, true),
+    certificate("ended", -100, -10),
+  ];
+  expect(dueForRenewal(certificates).map(({ name }) => name)).toEqual([
+    "failed",
+    "for-a-year",
+    "replaced-by-a-revoked-one",
+  ]);
+});
