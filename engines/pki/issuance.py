@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.errors import InvalidRequest
@@ -72,7 +73,8 @@ class Issuing(Store):
     async def signing_request(self, der: bytes) -> SigningRequest:
         """Parse a signing request, and verify its signature. Raises InvalidRequest."""
         csr = read(der)
-        if not await run_in_thread(csr.is_signed):
+        is_signed = csr.is_signed() if _verifies_quickly(csr.key) else await run_in_thread(csr.is_signed)
+        if not is_signed:
             raise InvalidRequest(
                 "request signature invalid: the CSR was changed, or signed with another key than its own"
             )
@@ -264,6 +266,13 @@ def known_authority(authorities: Authorities, certificate: x509.Certificate, nam
     if any(each.authority == named for each in issuers):
         return named
     return next((each.authority for each in issuers if issued(each.certificate, certificate)), named)
+
+
+def _verifies_quickly(key: PublicKey) -> bool:
+    """Return whether verifying a signature with ``key`` is so fast that handing it to a thread would gain nothing."""
+    if isinstance(key, RSAPublicKey):
+        return key.key_size <= 4096 and key.public_numbers().e <= 65537
+    return kind(key) in (("ec", 256), ("ed25519", 0))
 
 
 def _check_key(key: PublicKey, role: RoleFields) -> None:

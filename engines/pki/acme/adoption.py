@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import orjson
 from cryptography import x509
@@ -19,16 +19,14 @@ from ..store import storage_name
 from .config import CONFIG, AcmeSettings
 from .exchange import key_place
 from .jws import json_object, public_jwk
+from .orders import OrderRoutes
 from .records import VALID, Account, Certificate, EabKey, Order
-
-if TYPE_CHECKING:
-    from ..pki import Pki
 
 _ACCOUNTS, _EAB = "acme/accounts/", "acme/eab/"
 _SECOND = 1_000_000_000
 
 
-async def adopt_acme(engine: Pki, authorities: Authorities, old: OldMount, new: NewMount) -> None:
+async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMount, new: NewMount) -> None:
     if stored := old.json("config/acme"):
         settings = _settings(stored)
         await new.put(CONFIG, orjson.dumps(settings))
