@@ -92,15 +92,15 @@ def main() -> None:
     for call in _CALLS:
         setattr(os, call, _timed(watch, getattr(os, call), call))
 
+    from caveau.storage.raft.consensus.proposals import Proposal
     from caveau.storage.raft.driver import Driver
-    from caveau.storage.raft.proposal import Proposal
     from caveau.storage.raft.worker import Worker
 
-    do, begin, read_index, trace = Worker.do, Worker.__init__, Driver.read_index, Proposal.trace
+    do, begin, read_index, trace = Worker.submit, Worker.__init__, Driver.read_index, Proposal.trace
 
     def worker(self: Worker, name: str) -> None:
         begin(self, name)
-        if "beside" not in name:
+        if "background" not in name:
             threading.Thread(target=watch.turns, args=(self._loop,), daemon=True).start()
 
     def timed_do(self: Worker, task: Any) -> Any:
@@ -118,14 +118,14 @@ def main() -> None:
         try:
             return await read_index(self)
         finally:
-            watch.note(began, time.monotonic() - began, f"read_index, {'leader' if self.leading else 'standby'}")
+            watch.note(began, time.monotonic() - began, f"read_index, {'leader' if self.is_leader else 'standby'}")
 
     def timed_trace(self: Proposal, *args: Any) -> Any:
         made = trace(self, *args)
         watch.note(time.monotonic() - made.total, made.total, f"commit {made}")
         return made
 
-    Worker.__init__, Worker.do = worker, timed_do  # type: ignore[method-assign]
+    Worker.__init__, Worker.submit = worker, timed_do  # type: ignore[method-assign]
     Driver.read_index, Proposal.trace = timed_read, timed_trace  # type: ignore[method-assign]
     threading.Thread(target=watch.look, daemon=True).start()
 

@@ -107,25 +107,25 @@ class Clients:
 
     def record_stages(self) -> None:
         """Of the entries since the last time."""
-        for trace in takewhile(lambda trace: trace.index > self._recorded, reversed(self._engine.commits)):
+        for trace in takewhile(lambda trace: trace.index > self._recorded, reversed(self._engine.commit_traces)):
             followers = {node: (each.round_trip, each.fsync) for node, each in trace.followers.items()}
             self._record(("stages", self._clock(), self._node, _STAGES(trace), followers))
-        if self._engine.commits:
-            self._recorded = self._engine.commits[-1].index
+        if self._engine.commit_traces:
+            self._recorded = self._engine.commit_traces[-1].index
 
     # Listener
 
-    def leading(self, term: int) -> None:
+    def on_leader_ready(self, term: int) -> None:
         self._leads.set()
 
-    def following(self, term: int, leader: Server | None) -> None:
+    def on_follower(self, term: int, leader: Server | None) -> None:
         self._leads.clear()
 
-    def applied(self, index: int, keys: Collection[str] | None) -> None: ...
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None: ...
 
-    def configured(self, configuration: Configuration) -> None: ...
+    def on_configuration_change(self, configuration: Configuration) -> None: ...
 
-    def failed(self, reason: str) -> None:
+    def on_failure(self, reason: str) -> None:
         self._leads.clear()
 
 

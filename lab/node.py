@@ -37,13 +37,13 @@ class Node:
 
     async def transfer(self, node: str) -> None:
         """Let ``node`` lead."""
-        await self._engine.transfer(node)
+        await self._engine.transfer_leadership(node)
 
     async def state(self) -> dict[str, Any]:
         """Whether it leads, and which nodes have everything that it has."""
         status = self._engine.status
-        current = [peer.id for peer in status.peers if peer.connected and peer.match == status.last]
-        return {"leading": self._engine.leading, "term": status.term, "current": current}
+        current = [peer.id for peer in status.peers if peer.connected and peer.match_index == status.last_index]
+        return {"leading": self._engine.is_leader, "term": status.term, "current": current}
 
     async def serve(self, writers: Sequence[Sequence[Any]], readers: Sequence[Sequence[Any]]) -> None:
         """Begin with these ``Writers`` and ``Readers``, and end the ones before."""

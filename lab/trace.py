@@ -57,8 +57,8 @@ class Watched:
     def __init__(self, node: str, transport: Transport, record: Record, clock: Callable[[], float]) -> None:
         self._node, self._transport, self._record, self._clock = node, transport, record, clock
         self._receiver: Receiver
-        self.reach = transport.reach
-        self.room = transport.room
+        self.set_peers = transport.set_peers
+        self.can_send = transport.can_send
         self.close = transport.close
 
     async def start(self, receiver: Receiver) -> None:
@@ -70,27 +70,27 @@ class Watched:
             self._record(("sent", *row))
         self._transport.send(node, message)
 
-    def received(self, node: str, message: Message) -> None:
+    def on_message(self, node: str, message: Message) -> None:
         if row := seen(message, node, self._node, 0.0, self._clock()):
             self._record(("received", *row))
-        self._receiver.received(node, message)
+        self._receiver.on_message(node, message)
 
-    def connected(self, node: str, is_there: bool) -> None:
-        self._receiver.connected(node, is_there)
+    def on_connection_change(self, node: str, connected: bool) -> None:
+        self._receiver.on_connection_change(node, connected)
 
     # Listener
 
-    def leading(self, term: int) -> None:
+    def on_leader_ready(self, term: int) -> None:
         self._record(("turn", self._clock(), self._node, term, self._node))
 
-    def following(self, term: int, leader: Server | None) -> None:
+    def on_follower(self, term: int, leader: Server | None) -> None:
         self._record(("turn", self._clock(), self._node, term, leader.id if leader else ""))
 
-    def applied(self, index: int, keys: Collection[str] | None) -> None: ...
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None: ...
 
-    def configured(self, configuration: Configuration) -> None: ...
+    def on_configuration_change(self, configuration: Configuration) -> None: ...
 
-    def failed(self, reason: str) -> None:
+    def on_failure(self, reason: str) -> None:
         self._record(("failed", self._clock(), self._node, reason))
 
 
@@ -100,7 +100,7 @@ class Mapped:
     def __init__(self, transport: Transport, addresses: dict[str, str]) -> None:
         self._transport, self._addresses = transport, addresses
         self.start, self.send = transport.start, transport.send
-        self.room, self.close = transport.room, transport.close
+        self.can_send, self.close = transport.can_send, transport.close
 
-    def reach(self, others: Sequence[Server]) -> None:
-        self._transport.reach([Server(each.id, self._addresses[each.id], each.voter) for each in others])
+    def set_peers(self, others: Sequence[Server]) -> None:
+        self._transport.set_peers([Server(each.id, self._addresses[each.id], each.voter) for each in others])

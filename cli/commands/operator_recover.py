@@ -44,7 +44,7 @@ def _recover(run: Invocation) -> int:
     chosen = Path(run.args[0])
     others = [Path(folder) for folder in run.args[1:]]
     survivors = [Survivor(folder, inspect(folder)) for folder in (chosen, *others)]
-    members = survivors[0].position.members
+    members = survivors[0].position.configuration
     if not members.servers:
         raise CommandError(f"{chosen}: this node is not in a cluster: start it and join one, or restore a snapshot", 1)
     node = _node(run, chosen, [server.id for server in members.servers])

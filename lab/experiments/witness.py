@@ -5,37 +5,33 @@ from __future__ import annotations
 from ...storage.raft.transport import messages
 from .run import Message
 
-_KEPT = {
-    "append_entries": "append",
-    "next_node_idx": "answer",
-    "ask_vote": "ask",
-    "would_vote": "would",
-    "request_vote": "request",
-    "response_vote": "vote",
-    "newer_term": "newer",
-    "timeout_now": "take over",
-    "snapshot": "state",
-    "read_index": "read",
-    "read_answer": "index",
+_KINDS: dict[type, str] = {
+    messages.PreVote: "ask",
+    messages.RequestVote: "request",
+    messages.RequestVoteResponse: "vote",
+    messages.StaleTermResponse: "newer",
+    messages.TimeoutNow: "take over",
+    messages.ReadIndex: "read",
 }
+"""The messages of which a run keeps only the kind and the term."""
 
 
 def seen(message: messages.Message, source: str, target: str, sent: float, received: float = 0.0) -> Message | None:
-    """None: it says nothing about what a run shows."""
-    kind = _KEPT.get(message["type"])
-    if kind is None:
-        return None
-    term: int = message.get("term", 0)
-    start = source, target, sent, received, term
-    match kind:
-        case "append":
-            first = message["prevLogIdx"] + 1
-            return Message(kind, *start, first, first + len(message["entries"]) - 1, message["commit_index"])
-        case "answer":
-            last = message["next_node_idx"] - 1
-            return Message(kind, *start, last=last, yes=message["success"], fsync=message["fsync"])
-        case "would":
-            return Message(kind, *start, yes=message["granted"])
-        case "state" | "index":
-            return Message(kind, *start, last=message["index"])
-    return Message(kind, *start)
+    """Summarize a Raft message for the record of a run. Returns None for the types that a run does not show."""
+    term: int = getattr(message, "term", 0)
+    common = source, target, sent, received, term
+    match message:
+        case messages.AppendEntries():
+            first = message.prev_log_index + 1
+            return Message("append", *common, first, first + len(message.entries) - 1, message.leader_commit)
+        case messages.AppendEntriesResponse():
+            last = message.next_index - 1
+            return Message("answer", *common, last=last, yes=message.success, fsync=message.fsync_seconds)
+        case messages.PreVoteResponse():
+            return Message("would", *common, yes=message.granted)
+        case messages.InstallSnapshot():
+            return Message("state", *common, last=message.last_included_index)
+        case messages.ReadIndexResponse():
+            return Message("index", *common, last=message.index)
+    kind = _KINDS.get(type(message))
+    return None if kind is None else Message(kind, *common)

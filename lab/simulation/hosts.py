@@ -14,10 +14,9 @@ from ...framework.errors import StoreError
 from ...storage.raft.consensus.timeouts import Timeouts
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Configuration, MembershipRefused
-from ...storage.raft.log.raft_log import Log
+from ...storage.raft.log.raft_log import RaftLog
 from ...storage.raft.log.wal import Wal
-from ...storage.raft.node_storage import Durable
-from ...storage.raft.recovery import recover
+from ...storage.raft.node_storage import NodeStorage, recover_log
 from ...storage.raft.worker import Worker
 from ..node import Node
 from ..trace import Watched
@@ -27,7 +26,7 @@ from .machine import State
 from .wires import SimulatedTransport, Wires
 
 if TYPE_CHECKING:
-    from ...storage.raft.state_machine.sqlite import SqliteMachine
+    from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 
 _SEGMENT = 1 << 20
 _STARTS = 0.3  # seconds that a process needs before it can take part
@@ -74,7 +73,7 @@ class SimulatedWorker(Worker):
         self._loop = asyncio.get_running_loop()
         self._waiting: deque[tuple[Callable[[], object], asyncio.Future[object]]] = deque()
 
-    def do(self, task: Callable[[], object]) -> asyncio.Future[object]:
+    def submit(self, task: Callable[[], object]) -> asyncio.Future[object]:
         done: asyncio.Future[object] = self._loop.create_future()
         self._waiting.append((task, done))
         if len(self._waiting) == 1:
@@ -99,24 +98,27 @@ class SimulatedWorker(Worker):
             self._next()
 
 
-class SimulatedDurable(Durable):
+class SimulatedStorage(NodeStorage):
     def __init__(self, disk: TimedDisk, state: State) -> None:
         self._simulated = disk
-        self.machine = cast("SqliteMachine", state)  # with all that a driver uses of it
-        self.worker, self.reads = SimulatedWorker(disk), SimulatedWorker(disk)
-        self.beside, self.copies = SimulatedWorker(disk, self._log_first), SimulatedWorker(disk, self._log_first)
+        self.state_machine = cast("SqliteStateMachine", state)  # with all that a driver uses of it
+        self.commit_worker, self.read_worker = SimulatedWorker(disk), SimulatedWorker(disk)
+        self.background_worker, self.copy_worker = (
+            SimulatedWorker(disk, self._log_is_durable),
+            SimulatedWorker(disk, self._log_is_durable),
+        )
 
-    def _log_first(self) -> bool:
-        """As ``SqliteMachine.log_first``, which waits."""
-        return self.machine.index <= self._log.on_disk
+    def _log_is_durable(self) -> bool:
+        """Return whether the condition holds that ``SqliteStateMachine.wait_for_log`` would wait for."""
+        return self.state_machine.index <= self._log.durable_index
 
-    async def bootstrap(self, members: Configuration) -> None:
-        self.machine.members = members
-        self.machine.checkpoint()
+    async def bootstrap(self, configuration: Configuration) -> None:
+        self.state_machine.configuration = configuration
+        self.state_machine.checkpoint()
 
-    async def open(self) -> Log:
-        self._log = recover(Wal(self._simulated, _SEGMENT, clock=self._simulated.clock), self.machine)
-        self._log.flushing()()
+    async def open(self) -> RaftLog:
+        self._log = recover_log(Wal(self._simulated, _SEGMENT, clock=self._simulated.clock), self.state_machine)
+        self._log.prepare_flush()()
         return self._log
 
     async def was_removed(self) -> bool:
@@ -152,9 +154,9 @@ class SimulatedHost:
             Path(self._name),
             watched,
             clock=clock,
-            chance=self._chance.random,
+            random=self._chance.random,
             timeouts=self._timeouts(),
-            durable=SimulatedDurable(self._disk, self._state),
+            storage=SimulatedStorage(self._disk, self._state),
         )
         engine.subscribe(watched)
         return Node(self._name, engine, record, clock)

@@ -8,19 +8,19 @@ from typing import Any
 import msgpack
 
 from ...storage.raft.interface import Configuration
-from ...storage.raft.state_machine.base import Step
+from ...storage.raft.state_machine.base import Update
 
 
 class State:
-    """A ``Machine``, and its own ``table``. ``rows``: its contents. ``padding``: bytes that make it longer when it is
-    sent. ``room``: how many entries fit into memory before it is time to write them."""
+    """A ``StateMachine`` that is its own ``table``, with its contents in ``rows``. ``padding`` bytes enlarge its
+    snapshots. ``room`` is the number of entries that fit into its write buffer."""
 
-    due = False
-    staging = 0
+    checkpoint_due = False
+    staging_index = 0
 
-    def __init__(self, members: Configuration, padding: int = 0, room: int = 500) -> None:
-        self.index, self.term, self.installed, self.members = 1, 0, 0, members
-        self.size = 1 << 30  # as much of the log is kept as there may be
+    def __init__(self, configuration: Configuration, padding: int = 0, room: int = 500) -> None:
+        self.index, self.term, self.snapshot_index, self.configuration = 1, 0, 0, configuration
+        self.size_bytes = 1 << 30  # as much of the log is kept as there may be
         self.rows: dict[str, bytes] = {}
         self.padding = padding
         self._room = room
@@ -28,26 +28,26 @@ class State:
         self._stored = self._durable
 
     def _all(self) -> tuple[Any, ...]:
-        return self.index, self.term, self.installed, self.members, dict(self.rows)
+        return self.index, self.term, self.snapshot_index, self.configuration, dict(self.rows)
 
     def end(self, power: bool) -> None:
         """``power``: is cut."""
         if power:
             self._stored = self._durable
-        self.index, self.term, self.installed, self.members, rows = self._stored
+        self.index, self.term, self.snapshot_index, self.configuration, rows = self._stored
         self.rows = dict(rows)
 
-    def apply(self, steps: Sequence[Step]) -> None:
-        for step in steps:
-            for key, value in step.rows.items():
+    def apply(self, updates: Sequence[Update]) -> None:
+        for update in updates:
+            for key, value in update.rows.items():
                 if value is None:
                     self.rows.pop(key, None)
                 else:
                     self.rows[key] = value
-            self.index, self.term = step.index, step.term
-            self.members = step.members or self.members
+            self.index, self.term = update.index, update.term
+            self.configuration = update.configuration or self.configuration
 
-    def in_memory(self, steps: Sequence[Step]) -> bool:
+    def can_buffer(self, updates: Sequence[Update]) -> bool:
         return True
 
     @property
@@ -58,27 +58,27 @@ class State:
         return self.rows.get(key)
 
     @property
-    def fill(self) -> float:
+    def buffer_fill(self) -> float:
         return float(self.index - self._stored[0]) / self._room
 
-    def store(self) -> int:
+    def flush(self) -> int:
         self._stored = self._all()
         return self.index
 
     def checkpoint(self) -> int:
-        self.store()
+        self.flush()
         self._durable = self._stored
         return self.index
 
-    def source(self) -> Source:
+    def create_snapshot(self) -> Source:
         return Source(self)
 
-    def sink(self) -> Sink:
+    def receive_snapshot(self) -> Sink:
         return Sink(self)
 
-    def install(self, data: bytes, index: int, term: int, members: Configuration) -> None:
+    def install(self, data: bytes, index: int, term: int, configuration: Configuration) -> None:
         self.rows = dict(msgpack.unpackb(data)["rows"])
-        self.index, self.term, self.installed, self.members = index, term, index, members
+        self.index, self.term, self.snapshot_index, self.configuration = index, term, index, configuration
         self.checkpoint()
 
 
@@ -86,9 +86,9 @@ class Source:
     """A copy of the state, for sending."""
 
     def __init__(self, state: State) -> None:
-        self.index, self.term, self.members = state.index, state.term, state.members
+        self.index, self.term, self.configuration = state.index, state.term, state.configuration
         self._data: bytes = msgpack.packb({"rows": state.rows, "padding": bytes(state.padding)})
-        self.size = len(self._data)
+        self.size_bytes = len(self._data)
 
     def read(self, offset: int, size: int) -> bytes:
         return self._data[offset : offset + size]
@@ -106,7 +106,7 @@ class Sink:
     def write(self, data: bytes) -> None:
         self._data += data
 
-    def install(self, index: int, term: int, members: Configuration) -> None:
-        self._state.install(bytes(self._data), index, term, members)
+    def install(self, index: int, term: int, configuration: Configuration) -> None:
+        self._state.install(bytes(self._data), index, term, configuration)
 
     def close(self) -> None: ...

@@ -12,7 +12,8 @@ from math import inf
 
 from ...storage.raft.interface import Server
 from ...storage.raft.transport.base import Receiver
-from ...storage.raft.transport.messages import Message, decode, encode
+from ...storage.raft.transport.codec import decode, encode
+from ...storage.raft.transport.messages import Message
 from ..line import UNANSWERED, Line
 from ..shape import Link, Pair
 from .loop import NOBODY
@@ -172,7 +173,7 @@ class SimulatedTransport:
         self._receiver, self._context = receiver, copy_context()
         self._wires.join(self._number, self)
 
-    def reach(self, others: Sequence[Server]) -> None:
+    def set_peers(self, others: Sequence[Server]) -> None:
         self._others = {self._names.index(other.id) for other in others}
         self._wires.reach_out(self._number)
 
@@ -184,7 +185,7 @@ class SimulatedTransport:
         else:
             self._wires.send(*what)
 
-    def room(self, node: str) -> bool:
+    def can_send(self, node: str) -> bool:
         return self._wires.room((self._number, self._names.index(node)))
 
     async def close(self) -> None:
@@ -197,10 +198,10 @@ class SimulatedTransport:
 
     def arrive(self, source: int, data: bytes) -> None:
         if message := decode(data):
-            self._soon(self._receiver.received, self._names[source], message)
+            self._soon(self._receiver.on_message, self._names[source], message)
 
     def connected(self, other: int, is_there: bool) -> None:
-        self._soon(self._receiver.connected, self._names[other], is_there)
+        self._soon(self._receiver.on_connection_change, self._names[other], is_there)
 
     def _soon(self, act: Callable[..., None], *about: object) -> None:
         asyncio.get_running_loop().call_soon(act, *about, context=self._context)

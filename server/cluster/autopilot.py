@@ -100,7 +100,7 @@ class Autopilot:
         return max(sum(each.healthy for each in voters) - (len(voters) // 2 + 1), 0)
 
     def measure(self) -> Iterator[Value]:
-        if self._last and self._cluster.engine.leading:
+        if self._last and self._cluster.engine.is_leader:
             yield value("autopilot.healthy", float(all(each.healthy for each in self._last)))
             yield value("autopilot.failure_tolerance", float(self.failure_tolerance(self._last)))
             for each in self._last:
@@ -121,10 +121,10 @@ class Autopilot:
             found.append(
                 Health(
                     server,
-                    0.0 if itself or peer is None else min(peer.silent, now - known),
+                    0.0 if itself or peer is None else min(peer.seconds_since_contact, now - known),
                     itself or (peer is not None and peer.connected),
                     healthy,
-                    status.last if itself else peer.match if peer else 0,
+                    status.last_index if itself else peer.match_index if peer else 0,
                     before[1],
                 )
             )
@@ -135,7 +135,7 @@ class Autopilot:
 
     async def tick(self) -> None:
         """Promote or remove one member at most, because each change affects whether the next is safe."""
-        if not self._cluster.engine.leading:
+        if not self._cluster.engine.is_leader:
             return
         settings = await self.settings()
         members = self._last = self.look(settings)
@@ -170,5 +170,5 @@ class Autopilot:
 
 
 def _healthy(peer: Peer, status: Status, settings: AutopilotSettings) -> bool:
-    near = status.last - peer.match <= settings.max_trailing_logs
-    return peer.connected and near and peer.silent <= settings.last_contact_threshold
+    near = status.last_index - peer.match_index <= settings.max_trailing_logs
+    return peer.connected and near and peer.seconds_since_contact <= settings.last_contact_threshold

@@ -23,7 +23,7 @@ from ...framework.metrics import Metrics
 from ...framework.stored_record import from_stored, to_stored
 from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, MembershipRefused, NotLeader, Server
-from ...storage.raft.transport.tls import ALPN, give_up_unanswered, name_of
+from ...storage.raft.transport.tls import ALPN, node_id_of, set_tcp_user_timeout
 from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
 from ..http.answer import Handle
 from ..seal.unseal import SealCore
@@ -94,7 +94,7 @@ class Cluster(Listener):
     def member(self, transport: asyncio.BaseTransport) -> Server | None:
         """Return the member at the other end of a connection to the cluster port, or None if it has been removed."""
         try:
-            node = name_of(transport.get_extra_info("peercert") or {})
+            node = node_id_of(transport.get_extra_info("peercert") or {})
         except ValueError:
             return None
         return self.engine.status.configuration.find(node)
@@ -124,8 +124,8 @@ class Cluster(Listener):
             transport, made = await loop.create_connection(
                 protocol, host, port, ssl=self.tls.client(name), server_hostname=host
             )
-        give_up_unanswered(transport)
-        if name_of(transport.get_extra_info("peercert")) != server.id:
+        set_tcp_user_timeout(transport)
+        if node_id_of(transport.get_extra_info("peercert")) != server.id:
             transport.abort()
             raise ConnectionError(f"another node than {server.id} answers at {server.address}")
         return transport, made
@@ -181,7 +181,7 @@ class Cluster(Listener):
                 connection.abort()
 
     def check_leading(self) -> None:
-        if not self.engine.leading:
+        if not self.engine.is_leader:
             raise NotLeader(self.engine.leader)
 
     async def remove(self, node: str) -> None:
@@ -213,8 +213,8 @@ class Cluster(Listener):
 
     async def step_down(self) -> None:
         """Hand over the leadership, if this node leads and there are other voters. Raises MembershipRefused."""
-        if self.engine.leading and len(self.engine.status.configuration.voters) > 1:
-            await self.engine.transfer()
+        if self.engine.is_leader and len(self.engine.status.configuration.voters) > 1:
+            await self.engine.transfer_leadership()
 
     # Stored data
 
@@ -337,7 +337,7 @@ class Cluster(Listener):
 
     async def use(self, credentials: Credentials) -> None:
         await self.tls.use(credentials)
-        self.store.transport.use(self.tls.client(ALPN), self.tls.server)
+        self.store.transport.set_contexts(self.tls.client(ALPN), self.tls.server)
         self.port.use(self.tls.server)
 
     async def renew(self) -> None:
@@ -369,7 +369,7 @@ class Cluster(Listener):
         self._tell_missing()
         if await self.rotation.take_up() or self.renewal_due():
             await self.renew()
-        if self.engine.leading:
+        if self.engine.is_leader:
             await self.rotation.tend()
             itself = self.engine.status.configuration.find(self.node)
             if itself is not None and self.address and itself.address != self.address:
@@ -389,21 +389,21 @@ class Cluster(Listener):
 
     # Events from the engine
 
-    def leading(self, term: int) -> None:
+    def on_leader_ready(self, term: int) -> None:
         self.active_since = self.clock.time()
         self.autopilot.forget()
 
-    def following(self, term: int, leader: Server | None) -> None:
+    def on_follower(self, term: int, leader: Server | None) -> None:
         if self.active_since:
             self.measures.leadership_lost.observe(self.clock.time() - self.active_since)
         self.active_since = 0.0
 
-    def applied(self, index: int, keys: Collection[str] | None) -> None:
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         self.moved.set()
         if keys is None or AUTHORITY in keys:
             self.rotation.changed = True
         if self.peer_unseal is not None and (keys is None or NODES + self.node in keys):
             self.peer_unseal.outdated = True
 
-    def failed(self, reason: str) -> None:
+    def on_failure(self, reason: str) -> None:
         self.active_since = 0.0

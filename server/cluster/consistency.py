@@ -28,7 +28,7 @@ class Consistency:
         Requests in the same event loop iteration share one query to the leader. Later requests need a new query, since
         their clients may have seen newer writes acknowledged.
         """
-        if self._engine.leader is None and not self._engine.leading:
+        if self._engine.leader is None and not self._engine.is_leader:
             raise NoActiveNode
         if self._asked is None:
             self._asked = asyncio.create_task(self._look())
@@ -37,10 +37,10 @@ class Consistency:
     async def _look(self) -> bool:
         self._asked = None
         try:
-            index = await self._engine.current_index()
-            if index > self._engine.index:
+            index = await self._engine.fetch_read_index()
+            if index > self._engine.last_applied:
                 async with asyncio.timeout(_LATE_SECONDS):
-                    await self._engine.applied(index)
+                    await self._engine.wait_until_applied(index)
             return True
         except TimeoutError:
             return False
@@ -53,13 +53,13 @@ class Consistency:
         wanted = Index.parse(text) if (text := headers.get(INDEX)) else None
         if wanted is None or wanted.cluster not in ("", cluster):
             return await self.current()
-        if wanted.value <= self._engine.index:
+        if wanted.value <= self._engine.last_applied:
             return True
         if headers.get(INCONSISTENT) == "forward-active-node":
             return False
         try:
             async with asyncio.timeout(_WAIT_SECONDS):
-                await self._engine.applied(wanted.value)
+                await self._engine.wait_until_applied(wanted.value)
         except TimeoutError:
             raise PreconditionFailed("required index state not present") from None
         return True

@@ -150,12 +150,12 @@ class Leadership(Role):
 
     @property
     def leads(self) -> bool:
-        return self._engine.leading
+        return self._engine.is_leader
 
     @property
     def follows(self) -> bool:
         namespaces = self._server.namespaces
-        return namespaces is not None and not (namespaces.active and self._engine.leading)
+        return namespaces is not None and not (namespaces.active and self._engine.is_leader)
 
     @property
     def removed(self) -> bool:
@@ -163,17 +163,19 @@ class Leadership(Role):
 
     def tell(self, store: Store) -> None:
         self._served = self._lost
-        self.configured(self._engine.status.configuration)  # the log may have been opened before ``subscribe``
+        self.on_configuration_change(
+            self._engine.status.configuration
+        )  # the log may have been opened before ``subscribe``
         self._following.tell(store)
 
     # Events from the log
 
-    def leading(self, term: int) -> None:
+    def on_leader_ready(self, term: int) -> None:
         self.out = ""
         self._found(self.node)
         self._change_soon()
 
-    def following(self, term: int, leader: Server | None) -> None:
+    def on_follower(self, term: int, leader: Server | None) -> None:
         self.out = ""
         self._lost += 1
         self._following.lost()
@@ -184,15 +186,15 @@ class Leadership(Role):
     def _found(self, leader: str) -> None:
         before, self._leader = self._leader, leader
         if leader != before and self._forwarder is not None:
-            self._forwarder.reset(waits=before is None or not self._engine.has_fallen_silent(before))
+            self._forwarder.reset(waits=before is None or not self._engine.leader_timed_out(before))
 
-    def applied(self, index: int, keys: Collection[str] | None) -> None:
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         self._following.changed(keys)
 
-    def configured(self, configuration: Configuration) -> None:
+    def on_configuration_change(self, configuration: Configuration) -> None:
         self.alone = len(configuration.voters) == 1
 
-    def failed(self, reason: str) -> None:
+    def on_failure(self, reason: str) -> None:
         self.out = reason
         self._lost += 1
         self._following.lost()
@@ -235,7 +237,7 @@ class Leadership(Role):
                         except StoredByNewer as error:
                             _log.error("this node cannot %s: %s", "lead" if self.leads else "follow", error)
                             with suppress(MembershipRefused):
-                                await self._engine.transfer()  # perhaps to a newer node
+                                await self._engine.transfer_leadership()  # perhaps to a newer node
                             break
                         except Exception:
                             _log.exception("this node cannot %s; it is tried again", "lead" if self.leads else "follow")
@@ -351,7 +353,7 @@ class Leadership(Role):
 
     async def _lead(self, incoming: Incoming) -> Response:
         reads = incoming.op in READS
-        if reads and not (self.alone or self._engine.current or await self._consistency.current()):
+        if reads and not (self.alone or self._engine.can_read_locally or await self._consistency.current()):
             raise NeedsLeader  # this node is no longer the leader
         response = await self._server.handle(incoming)
         if not reads or incoming.outcome.wrote:
@@ -362,11 +364,11 @@ class Leadership(Role):
     def index(self) -> Index:
         """How much of the log this node has applied. A client can send this back with later reads, which are then only
         answered by a node that has applied as much."""
-        return Index(self._server.cluster["cluster_id"], self._engine.index)
+        return Index(self._server.cluster["cluster_id"], self._engine.last_applied)
 
     async def is_current(self) -> bool:
         """False also if this node does not lead."""
-        return self._engine.leading and (self.alone or await self._consistency.current())
+        return self._engine.is_leader and (self.alone or await self._consistency.current())
 
     async def catch_up(self) -> None:
         """Returns without the data if that fails or takes longer than ``_PATIENCE``."""

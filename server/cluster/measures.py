@@ -31,8 +31,8 @@ class Measures:
         """Record the commits since the last call, and how long the other nodes have been silent."""
         for peer in self._engine.status.peers:
             if peer.connected:
-                self._metrics.observe("raft.leader.lastContact", peer.silent)
-        for commit in self._engine.commits:
+                self._metrics.observe("raft.leader.lastContact", peer.seconds_since_contact)
+        for commit in self._engine.commit_traces:
             if commit.index <= self._seen:
                 continue
             self._seen = commit.index
@@ -45,18 +45,18 @@ class Measures:
                 self._metrics.observe("raft.replication.fsync", follower.fsync, peer_id=node)
 
     def _applied(self) -> Iterator[Value]:
-        if self._engine.leading:
-            yield value("raft.apply", float(self._engine.status.applied))
+        if self._engine.is_leader:
+            yield value("raft.apply", float(self._engine.status.last_applied))
 
     def _state(self) -> Iterator[Value]:
         status = self._engine.status
-        yield value("raft_storage.stats.applied_index", float(status.applied))
-        yield value("raft_storage.stats.commit_index", float(status.commit))
-        yield value("raft_storage.stats.fsm_pending", float(status.commit - status.applied))
+        yield value("raft_storage.stats.applied_index", float(status.last_applied))
+        yield value("raft_storage.stats.commit_index", float(status.commit_index))
+        yield value("raft_storage.stats.fsm_pending", float(status.commit_index - status.last_applied))
         yield value("raft_storage.stats.term", float(status.term))
         yield value("raft.peers", float(len(status.configuration.servers)))
-        yield value("raft.leader", float(self._engine.leading))
+        yield value("raft.leader", float(self._engine.is_leader))
         for peer in status.peers:
             yield value("raft.peer.connected", float(peer.connected), peer_id=peer.id)
-            yield value("raft.peer.lag", float(status.last - peer.match), peer_id=peer.id)
-            yield value("raft.peer.silent", peer.silent, peer_id=peer.id)
+            yield value("raft.peer.lag", float(status.last_index - peer.match_index), peer_id=peer.id)
+            yield value("raft.peer.silent", peer.seconds_since_contact, peer_id=peer.id)

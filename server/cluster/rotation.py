@@ -134,5 +134,5 @@ class Rotation:
         self._adopt(authority)
 
     def _adopt(self, authority: Authority) -> None:
-        self._authority, self._since, self._warned = authority, self._cluster.engine.status.last, set()
+        self._authority, self._since, self._warned = authority, self._cluster.engine.status.last_index, set()
         self._derived = False

@@ -35,7 +35,9 @@ class ClusterStore(RaftStore):
         self.transport = TlsTransport(self.tls.client(ALPN), self.tls.server)
         self.gate = Gate(self.transport)
         multiplier = settings.performance_multiplier
-        super().__init__(Driver(self.node, settings.path, self.gate, multiplier=multiplier, vital=BEFORE_UNSEALING))
+        super().__init__(
+            Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=BEFORE_UNSEALING)
+        )
 
     @classmethod
     def from_config(cls, options: Mapping[str, str]) -> Self:
@@ -104,17 +106,17 @@ class Gate:
         self._running = wanted
         if self._receiver is not None and wanted:
             await self._inner.start(self._receiver)
-            self._inner.reach(self._others)
+            self._inner.set_peers(self._others)
         else:
             await self._inner.close()
 
-    def reach(self, others: Sequence[Server]) -> None:
+    def set_peers(self, others: Sequence[Server]) -> None:
         self._others = others
         if self._running:
-            self._inner.reach(others)
+            self._inner.set_peers(others)
 
     def send(self, node: str, message: Message) -> None:
         self._inner.send(node, message)
 
-    def room(self, node: str) -> bool:
-        return self._inner.room(node)
+    def can_send(self, node: str) -> bool:
+        return self._inner.can_send(node)

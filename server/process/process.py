@@ -147,7 +147,7 @@ class _Process:
 
             assert isinstance(self.physical, ClusterStore)
             self.raft = Cluster(self.physical, self.config, SystemClock())
-            self.raft.engine.crowded = lambda: any(each.crowded for each in self.listeners)
+            self.raft.engine.has_concurrent_requests = lambda: any(each.crowded for each in self.listeners)
             self.raft.bind()
 
     @property

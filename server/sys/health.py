@@ -115,7 +115,7 @@ class HealthRoutes(SystemRoutes):
             return Response(data=await self._leader_of_store(), bare=True)
         if self.server.sealed:
             raise Sealed
-        status, itself, role = raft.engine.status, raft.engine.leading, self.server.role
+        status, itself, role = raft.engine.status, raft.engine.is_leader, self.server.role
         leader = None if status.leader is None else await raft.ask(status.leader, again=False)
         answer = {
             "ha_enabled": True,
@@ -124,8 +124,8 @@ class HealthRoutes(SystemRoutes):
             "leader_cluster_address": leader.cluster_addr if leader else "",
             "performance_standby": role.follows and role.reads_here,
             "performance_standby_last_remote_wal": 0,
-            "raft_committed_index": status.commit,
-            "raft_applied_index": status.applied,
+            "raft_committed_index": status.commit_index,
+            "raft_applied_index": status.last_applied,
         }
         if itself:
             answer["active_time"] = rfc3339(raft.active_since)

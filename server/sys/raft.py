@@ -131,9 +131,9 @@ class RaftRoutes(SystemRoutes):
                 "protocol_version": "3",
                 "voter": server.voter,
             }
-            for server in status.agreed.servers
+            for server in status.committed_configuration.servers
         ]
-        return {"config": {"index": status.agreed.index, "servers": servers}}
+        return {"config": {"index": status.committed_configuration.index, "servers": servers}}
 
     @update("storage/raft/remove-peer", writes=False)
     async def remove_peer(self, req: CoreRequest, p: RemoveParams) -> None:
@@ -197,7 +197,7 @@ class RaftRoutes(SystemRoutes):
     async def autopilot_state(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the health of each member. Only the leader knows it."""
         raft = self.raft
-        if not raft.engine.leading:
+        if not raft.engine.is_leader:
             return {}
         settings = await raft.autopilot.settings()
         members = raft.autopilot.look(settings)
@@ -223,7 +223,7 @@ class RaftRoutes(SystemRoutes):
         """Show how long each step of the last commits took, in seconds. Includes only commits that this node led."""
         if p.limit < 0:
             raise InvalidRequest("limit must not be negative")
-        commits = self.raft.engine.commits
+        commits = self.raft.engine.commit_traces
         return {"commits": [asdict(each) for each in commits[-p.limit :]]}
 
 

@@ -126,13 +126,13 @@ class Workers(Events):
 
     # Events of the Raft log
 
-    def following(self, term: int, leader: Member | None) -> None:
+    def on_follower(self, term: int, leader: Member | None) -> None:
         self._retire()
 
-    def failed(self, reason: str) -> None:
+    def on_failure(self, reason: str) -> None:
         self._retire()
 
-    def configured(self, configuration: Configuration) -> None:
+    def on_configuration_change(self, configuration: Configuration) -> None:
         self._changes.alone = len(configuration.voters) == 1
 
     # Operation

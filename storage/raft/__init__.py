@@ -1,11 +1,12 @@
-"""Replicated storage with Raft.
+"""Replicated storage with Raft. Section numbers refer to the `Raft paper <https://raft.github.io/raft.pdf>`_, or where
+noted to the `dissertation <https://github.com/ongardie/dissertation>`_.
 
-Read ``raft`` first: it is one node without I/O, and every message of another node arrives there. Its parts have the
-names of the `Raft paper <https://raft.github.io/raft.pdf>`_: ``election`` (section 5.2), ``replication`` of the ``log``
-(5.3), and ``compaction`` with ``transfers`` of snapshots (7). The ``rules`` are PySyncObj's: they decide who gets a
-vote, who leads, and which entries a follower keeps. ``reads``, ``handover`` and ``membership`` go beyond the paper.
+- ``consensus``: the algorithm, without I/O. Start with ``consensus.raft``.
+- ``log``: the entries, the term and the vote, in a write-ahead log.
+- ``state_machine``: the key-value data that results from the log, in SQLite.
+- ``transport``: the messages, their wire format, and mutual TLS.
 
-``rounds`` run a node in the event loop, with its log in a ``wal`` on a ``disk``, and with the state that results from
-the log in a ``machine``. ``transport`` carries ``messages`` between nodes. The rest of Caveau uses a node through its
-``driver``, and the physical ``store`` on top of it.
+``node_loop`` runs the algorithm on the event loop, with ``group_commit`` for writes and ``node_storage`` for the disk.
+The rest of Caveau uses a node through ``driver`` and the types in ``interface``, or as a physical ``store``.
+``restore`` replicates a saved snapshot, and ``repair`` works on a stopped node.
 """

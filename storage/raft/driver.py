@@ -1,7 +1,7 @@
-"""One node of a cluster, as the rest of Caveau sees it.
+"""The API through which the rest of Caveau uses one node of a Raft cluster.
 
-A *node* has a permanent id and an address that can change. *Voters* elect the leader and decide what is committed.
-Other nodes (*non-voters*) only follow. Every commit has an *index*, which is one higher than the previous one.
+A node has a permanent ID and an address that can change. *Voters* elect the leader and form the quorum. *Learners*,
+which Vault's API calls non-voters, only replicate the log.
 """
 
 from __future__ import annotations
@@ -20,401 +20,466 @@ from ...framework.errors import StoreError
 from ...framework.storage import Batch
 from ...framework.tasks import SharedFuture
 from ..table import explain
-from . import current
-from . import restore as restoring
+from . import restore
 from .consensus import membership
-from .consensus.election import Diverged
-from .consensus.membership import Change
+from .consensus.election import LogDiverged
 from .consensus.proposals import Proposal
-from .consensus.raft import Raft, Removed
-from .consensus.timeouts import Timeouts, now
-from .fanout import Fanout
-from .group_commit import Batches, settle
+from .consensus.raft import Raft, RemovedFromCluster
+from .consensus.timeouts import Timeouts, boot_time
+from .group_commit import GroupCommit, resolve_proposal
 from .interface import CommitTrace, Configuration, Listener, MembershipRefused, NotLeader, Server, Status
-from .log.disk import Directory, Disk, may_pass
-from .log.raft_log import Log
-from .log.wal import SEGMENT
-from .node_loop import Rounds
-from .node_storage import Durable
-from .recovery import BEGINNING
-from .state_machine.overlay import Recent
-from .status import status
-from .transport.base import Alone, Transport
+from .log.disk import Directory, Disk, is_disk_full
+from .log.raft_log import RaftLog
+from .log.wal import SEGMENT_BYTES
+from .monitoring import EventDispatcher, node_status
+from .node_loop import NodeLoop
+from .node_storage import NodeStorage
+from .state_machine.base import INITIAL_INDEX
+from .state_machine.overlay import Overlay
+from .transport.base import NullTransport, Transport
 
 _log = logging.getLogger(__name__)
 
-_PATIENCE = 5.0
-"""How many seconds a stopping leader waits for its successor, and a restore for the other nodes."""
-_GOES_ON = f"It goes on by itself once there is room for {SEGMENT >> 20} MiB"
-_AGAIN = 2.0  # seconds between checks whether a full disk has space again
-_LOOK = 0.005  # seconds between checks of how far the other nodes are
-_NEAR = 1000
-"""How many entries a non-voter may lack when it becomes a voter."""
+_SHUTDOWN_TRANSFER_TIMEOUT_SECONDS = 5.0
+_READ_TIMEOUT_SECONDS = 5.0
+_RESTORE_REPLICATION_TIMEOUT_SECONDS = 5.0
+_RESTORE_POLL_INTERVAL_SECONDS = 0.005
+_QUORUM_TIMEOUT_SECONDS = 5.0
+_QUORUM_POLL_INTERVAL_SECONDS = 0.01
+_DISK_RETRY_INTERVAL_SECONDS = 2.0
+_MAX_PROMOTION_LAG_ENTRIES = 1000
+_DISK_FULL_HINT = f"It goes on by itself once there is room for {SEGMENT_BYTES >> 20} MiB"
 
 
 class Driver:
-    """One node in its own directory. Must be used from a single event loop."""
+    """One node with its own directory. Must be used from a single event loop."""
 
     def __init__(
         self,
-        node: str,
+        node_id: str,
         path: Path,
         transport: Transport | None = None,
         *,
         multiplier: float = 1.0,
-        clock: Callable[[], float] = now,
-        chance: Callable[[], float] | None = None,
+        clock: Callable[[], float] = boot_time,
+        random: Callable[[], float] | None = None,
         disk: Callable[[Path], Disk] = Directory,
-        vital: Collection[str] = (),
+        critical_keys: Collection[str] = (),
         timeouts: Timeouts | None = None,
-        durable: Durable | None = None,
+        storage: NodeStorage | None = None,
     ) -> None:
-        """``node``: its id. ``multiplier``: factor for all timeouts, from 1 to 10 (``performance_multiplier``); raises
-        ValueError. Without a transport, the node is alone. ``disk``: opens the directory of the log; raises StoreError
-        and OSError. ``vital``: as for ``SqliteMachine``. Experiments replace ``timeouts``, simulations ``durable``."""
-        self._node = node
+        """Without a ``transport``, the node has no peers. ``multiplier`` scales all timeouts; raises ValueError unless
+        it is from 1 to 10. For ``disk`` and ``critical_keys``, see ``NodeStorage``. Experiments replace ``timeouts``,
+        and simulations ``storage``."""
+        self._node_id = node_id
         self._path = path
-        self._transport = transport or Alone()
+        self._transport = transport or NullTransport()
         self._timeouts = timeouts or Timeouts(multiplier)
         self._clock = clock
-        self._chance = chance or SystemRandom().random
-        self._listener = Fanout(self._transport, node)
-        self._batches = Batches(clock)
-        self._one_restore, self._one_change = asyncio.Lock(), asyncio.Lock()
-        self._durable = durable or Durable(node, path, disk, vital)
-        self._machine = self._durable.machine
-        self._rounds: Rounds | None = None
-        self._running: asyncio.Task[None] | None = None
+        self._random = random or SystemRandom().random
+        self._events = EventDispatcher(self._transport, node_id)
+        self._group_commit = GroupCommit(clock)
+        self._restore_lock, self._membership_lock = asyncio.Lock(), asyncio.Lock()
+        self._storage = storage or NodeStorage(node_id, path, disk, critical_keys)
+        self._state_machine = self._storage.state_machine
+        self._node_loop: NodeLoop | None = None
+        self._task: asyncio.Task[None] | None = None
         self._closing = asyncio.Event()
         self._failure = ""
         self._removed = False
-        self.crowded: Callable[[], bool] = lambda: False
-        """Set this to a function that tells whether anyone besides the writing client needs the event loop. If not, the
-        event loop waits for a fast disk itself."""
+        self.has_concurrent_requests: Callable[[], bool] = lambda: False
+        """Set this to a function that returns whether anything besides the current write needs the event loop. If not,
+        a fast disk is flushed on the event loop."""
 
     # Opening and closing
 
     async def bootstrap(self, address: str) -> None:
-        """Make this new node a cluster of one. Call this before ``open``. Raises StoreError if the node is not new."""
-        await self._durable.bootstrap(Configuration((Server(self._node, address),), BEGINNING))
+        """Make this new node a single-node cluster. Call this before ``open``. Raises StoreError if it is not new."""
+        await self._storage.bootstrap(Configuration((Server(self._node_id, address),), INITIAL_INDEX))
 
     async def open(self) -> None:
-        """Read the data on disk and join the cluster. Raises StoreError that says what is wrong with the data."""
+        """Recover the data on disk and start the node. A sole voter leads when this returns, and a removed node stays
+        stopped. Raises StoreError if the data is damaged."""
         self._closing.clear()
-        self._failure, self._removed, self._listener.leads = "", False, False
-        self._listener.decided.clear()
-        rounds = self._take_part(await self._durable.open())
-        if await self._durable.was_removed():
-            self._removed = True
-            self._fail(self._farewell())
+        self._failure, self._removed = "", False
+        self._events.reset()
+        node_loop = self._create_node_loop(await self._storage.open())
+        if await self._storage.was_removed():
+            self._fail_as_removed()
             return
-        await self._transport.start(rounds)
-        self._running = asyncio.create_task(self._run())
-        if rounds.raft.election.votes and not rounds.raft.election.voters:
-            await self._listener.decided.wait()
+        await self._transport.start(node_loop)
+        self._task = asyncio.create_task(self._run())
+        if node_loop.raft.election.is_sole_voter:
+            await self._events.ready_or_failed.wait()
 
-    def _take_part(self, log: Log) -> Rounds:
-        self._rounds = Rounds(
-            self._node,
+    def _create_node_loop(self, log: RaftLog) -> NodeLoop:
+        """Create the ``NodeLoop`` for a recovered log, and make it the current one."""
+        self._node_loop = NodeLoop(
+            self._node_id,
             log,
-            self._durable,
+            self._storage,
             self._transport,
-            self._listener,
-            self._batches,
-            crowded=lambda: self.crowded(),
+            self._events,
+            self._group_commit,
+            has_concurrent_requests=lambda: self.has_concurrent_requests(),
             clock=self._clock,
-            chance=self._chance,
+            random=self._random,
             timeouts=self._timeouts,
         )
-        return self._rounds
+        return self._node_loop
 
     async def close(self) -> None:
-        """Complete the pending proposals if that is possible without waiting for others, hand over the leadership, and
-        stop."""
-        if self._rounds is None:
+        """Transfer the leadership, complete the proposals that need no other node, fail the rest, and stop."""
+        if self._node_loop is None:
             return
-        if self.leading and self._raft.election.voters:
+        if self.is_leader and self._raft.election.other_voters:
             try:
-                async with asyncio.timeout(_PATIENCE):
-                    await self.transfer()
+                async with asyncio.timeout(_SHUTDOWN_TRANSFER_TIMEOUT_SECONDS):
+                    await self.transfer_leadership()
             except (MembershipRefused, TimeoutError) as error:
                 _log.info("leadership is not handed over: %s", error)
         self._closing.set()
-        self._rounds.wake()
-        if self._running is not None:
-            await self._running
+        self._node_loop.wake()
+        if self._task is not None:
+            await self._task
         await self._transport.close()
         self._raft.fail(StoreError(self._failure or "this node is shutting down"))
-        await self._durable.close_log(self._raft.log, damaged=bool(self._failure))
-        self._rounds = self._running = None
-        await self._durable.stop()
+        await self._storage.close_log(self._raft.log, ignore_errors=bool(self._failure))
+        self._node_loop = self._task = None
+        await self._storage.stop()
 
     # Failures
 
     async def _run(self) -> None:
-        """Take part in the cluster until this node is closed or has to stop."""
-        again = True
-        while again:
-            again = False
+        """Run the node until it is closed or fails. After a full disk it resumes; other failures are permanent."""
+        while True:
+            can_resume = False
             try:
-                await self._open_rounds.run(self._closing)
+                await self._open_node_loop.run(self._closing)
                 return
             except (StoreError, OSError) as error:
-                again = may_pass(error)
+                can_resume = is_disk_full(error)
                 reason = str(error if isinstance(error, StoreError) else explain(self._path, error))
-                self._fail(f"{reason}. {_GOES_ON}" if again else reason)
-            except Diverged as error:
+                self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
+            except LogDiverged as error:
                 self._fail(str(error))
-            except Removed as error:
-                await self._durable.mark_removed(error.index)
-                self._removed = True
-                self._fail(self._farewell())
+            except RemovedFromCluster as error:
+                await self._storage.mark_removed(error.index)
+                self._fail_as_removed()
             except Exception as error:
                 _log.exception("a round of the cluster's log failed")
                 self._fail(f"{type(error).__name__}: {error}")
             await self._transport.close()
-            again = again and await self._resume()
+            if not (can_resume and await self._resume()):
+                return
 
     async def _resume(self) -> bool:
-        """Continue as soon as the disk accepts writes again, from what is on disk, as after a restart. Returns False if
-        this node is closed before."""
-        log = await self._durable.resume(self._raft.log, self._pause)
+        """Wait until the disk accepts writes again, then restart from what is on disk. Returns False if the node is
+        closed first."""
+        log = await self._storage.reopen_when_writable(self._raft.log, self._wait_before_retry)
         if log is None:
             return False
         self._failure = ""
         _log.warning("there is room on the disk again: this node goes on")
-        rounds = self._take_part(log)
-        while not await self._try_to_listen(rounds):
-            if not await self._pause():
+        node_loop = self._create_node_loop(log)
+        while not await self._try_start_transport(node_loop):
+            if not await self._wait_before_retry():
                 return False
         return True
 
-    async def _try_to_listen(self, rounds: Rounds) -> bool:
-        """Start the transport. Returns False if another program has taken the port meanwhile."""
+    async def _try_start_transport(self, node_loop: NodeLoop) -> bool:
+        """Start the transport. Returns False if that fails, for example because another process has taken the port."""
         try:
-            await self._transport.start(rounds)
+            await self._transport.start(node_loop)
         except OSError as error:
             _log.error("this node cannot go on yet: %s", error)
             return False
         return True
 
-    async def _pause(self) -> bool:
-        """Wait before the next attempt. Returns False if there is to be none."""
+    async def _wait_before_retry(self) -> bool:
+        """Wait for the retry interval and return True, or return False as soon as the node is being closed."""
         try:
-            async with asyncio.timeout(_AGAIN):
+            async with asyncio.timeout(_DISK_RETRY_INTERVAL_SECONDS):
                 await self._closing.wait()
         except TimeoutError:
             return True
         return False
 
     def _fail(self, reason: str) -> None:
-        """Stop taking part in the cluster."""
+        """Mark the node as failed, fail all waiting requests, and notify the listeners."""
         self._failure = reason
         _log.critical("this node has stopped taking part in the cluster: %s", reason)
         error = StoreError(reason)
-        self._batches.fail(error)
+        self._group_commit.fail_queued(error)
         self._raft.fail(error)
-        self._listener.failed(reason)
+        self._events.on_failure(reason)
 
-    def _farewell(self) -> str:
-        return (
-            f"node {self._node} was removed from the cluster, and keeps what it has. To let it join again, stop it,"
+    def _fail_as_removed(self) -> None:
+        """Mark the node as removed from the cluster, and fail with instructions for joining again."""
+        self._removed = True
+        self._fail(
+            f"node {self._node_id} was removed from the cluster, and keeps what it has. To let it join again, stop it,"
             f" empty {self._path}, and start it"
         )
 
     @property
-    def _open_rounds(self) -> Rounds:
-        if self._rounds is None:
+    def _open_node_loop(self) -> NodeLoop:
+        """The current ``NodeLoop``. Raises StoreError if the node is not open."""
+        if self._node_loop is None:
             raise StoreError(f"{self._path}: this node is not open")
-        return self._rounds
+        return self._node_loop
 
     @property
     def _raft(self) -> Raft:
-        return self._open_rounds.raft
+        return self._open_node_loop.raft
 
     # The state of this node
 
     @property
     def path(self) -> Path:
-        """The directory of the node."""
+        """The node's directory."""
         return self._path
 
     @property
-    def table(self) -> Recent:
-        """The state, for reading. Raises StoreError."""
-        if self._machine.table is None:
+    def table(self) -> Overlay:
+        """The applied data, for reading. Raises StoreError if the node is not open."""
+        if self._state_machine.table is None:
             raise StoreError(f"{self._path}: this node's state is not open")
-        return self._machine.table
+        return self._state_machine.table
 
     @property
-    def busy(self) -> bool:
-        """Whether a sync is waiting for the disk. Reads of data that is not in memory then have to wait too."""
-        return self._rounds is not None and self._rounds.busy
+    def disk_is_busy(self) -> bool:
+        """Whether a slow fsync is in progress, so that reading uncached data could block the event loop."""
+        return self._node_loop is not None and self._node_loop.disk_is_busy
 
     async def get_in_thread(self, key: str) -> bytes | None:
-        """Like ``Table.get_in_thread``, on a thread."""
-        return cast("bytes | None", await self._durable.reads.do(partial(self.table.get_in_thread, key)))
+        """Read the value of ``key`` on a worker thread."""
+        return cast("bytes | None", await self._storage.read_worker.submit(partial(self.table.get_in_thread, key)))
 
     @property
-    def index(self) -> int:
-        """The last entry that this node has applied."""
-        return self._machine.index if self._rounds is None else self._rounds.raft.applied
+    def last_applied(self) -> int:
+        """The index of the last entry that this node has applied."""
+        return self._state_machine.index if self._node_loop is None else self._node_loop.raft.log.last_applied
 
     @property
     def status(self) -> Status:
-        return status(self._raft, self._failure, removed=self._removed)
+        """The node's current role, indexes and peers. Raises StoreError if it is not open."""
+        return node_status(self._raft, self._failure, removed=self._removed)
 
     @property
     def leader(self) -> Server | None:
-        """The last known leader. May be this node itself, and may be out of date."""
+        """The last known leader. It may be this node, and may be out of date."""
         return self._raft.leader
 
-    def has_fallen_silent(self, leader: str) -> bool:
-        """Whether an earlier leader has sent nothing for long. If not, it has probably handed over."""
-        return self._clock() - self._raft.election.heard.get(leader, 0.0) > self._timeouts.give_up
+    def leader_timed_out(self, leader_id: str) -> bool:
+        """Return whether a former leader has been silent for about an election timeout. If not, it has probably
+        transferred its leadership and is still running."""
+        last_contact = self._raft.election.last_leader_contact.get(leader_id, 0.0)
+        return self._clock() - last_contact > self._timeouts.check_quorum
 
     @property
-    def leading(self) -> bool:
-        """Whether this node leads and has applied everything that was committed before, so that it can write."""
-        return self._listener.leads
+    def is_leader(self) -> bool:
+        """Whether this node leads and has applied all entries of earlier terms, so that it can accept writes."""
+        return self._events.is_ready_leader
 
     @property
-    def current(self) -> bool:
-        """Whether this node knows, without asking others, that its applied state is as current as after
-        ``read_index``."""
-        return self.leading and self._raft.reads.current
+    def can_read_locally(self) -> bool:
+        """Whether a read is linearizable without ``read_index``, because this leader holds a lease."""
+        return self.is_leader and self._raft.reads.can_read_locally
 
     @property
-    def commits(self) -> Sequence[CommitTrace]:
-        """The last commits that this node made as the leader, oldest first."""
+    def commit_traces(self) -> Sequence[CommitTrace]:
+        """The timings of this node's latest commits as the leader, oldest first."""
         return tuple(self._raft.proposals.traces)
 
     def subscribe(self, listener: Listener) -> None:
-        self._listener.others.append(listener)
+        """Send ``listener`` all future events of this node."""
+        self._events.listeners.append(listener)
 
     # Writing and reading
 
     def admit(self) -> None:
-        """Raise Overloaded if too many proposals are waiting. Call this before each proposal."""
-        self._batches.admit()
+        """Raise Overloaded if too many writes are waiting to be committed. Call this before each ``propose``."""
+        self._group_commit.admit()
 
     def propose(self, batch: Batch) -> asyncio.Future[int]:
-        """Commit ``batch``, together with others that are waiting. The result is its index, as soon as it is durable on
-        a majority and applied here. Never suspends. Fails with NotLeader (nothing was written) or OutcomeUnknown.
-        Batches take effect in the order of the calls. If one fails, the later ones fail too."""
-        if self._rounds is None or self._failure or self._closing.is_set():
-            failed = SharedFuture[int](loop=asyncio.get_running_loop())
-            failed.set_exception(StoreError(self._failure or f"{self._path}: this node is not open"))
-            return failed
-        if not self._batches:
-            self._rounds.wake()
-        return self._batches.add(batch)
+        """Commit ``batch``, together with others that are waiting. The future gets its index once it is durable on a
+        quorum and applied here, or fails with NotLeader (nothing was written) or OutcomeUnknown. Batches take effect in
+        the order of the calls, and if one fails, the later ones fail too."""
+        if self._node_loop is None or self._failure or self._closing.is_set():
+            rejected = SharedFuture[int](loop=asyncio.get_running_loop())
+            rejected.set_exception(StoreError(self._failure or f"{self._path}: this node is not open"))
+            return rejected
+        if not self._group_commit:
+            self._node_loop.wake()
+        return self._group_commit.add(batch)
 
-    async def current_index(self) -> int:
-        """The index of a current state, which includes everything that any node had acknowledged before this call.
-        Works on any node. Raises NotLeader if the leader cannot be reached or there is none."""
-        return await current.current_index(self._raft, lambda: self._failure, self._open_rounds.wake)
+    async def fetch_read_index(self) -> int:
+        """Return an index that covers every write acknowledged before this call (ReadIndex), without waiting until it
+        is applied here. Works on any node. Raises NotLeader if no leader confirms one within five seconds."""
+        node_loop, loop = self._open_node_loop, asyncio.get_running_loop()
+        raft, deadline = node_loop.raft, loop.time() + _READ_TIMEOUT_SECONDS
+        while True:
+            if self._failure:
+                raise StoreError(self._failure)
+            response: asyncio.Future[int | None] = loop.create_future()
+            if raft.reads.request(partial(_set_result_unless_done, response)):
+                node_loop.wake()
+            try:
+                async with asyncio.timeout_at(deadline):
+                    index = await response
+            except TimeoutError:
+                raise NotLeader(raft.leader) from None
+            if index is not None:
+                return index
+            await asyncio.sleep(raft.timeouts.heartbeat)
 
     async def read_index(self) -> int:
-        """Like ``current_index``, but returns when that index is applied here."""
-        index = await self.current_index()
+        """Fetch a read index, wait until it is applied here, and return it. Local reads are then linearizable. Raises
+        NotLeader if either step times out."""
+        index = await self.fetch_read_index()
         try:
-            async with asyncio.timeout(current.PATIENCE):
-                await self.applied(index)
+            async with asyncio.timeout(_READ_TIMEOUT_SECONDS):
+                await self.wait_until_applied(index)
         except TimeoutError:
             raise NotLeader(self.leader) from None
         return index
 
-    async def applied(self, index: int) -> None:
-        """Wait until ``index`` is applied here. Raises StoreError if this node stops first."""
-        if index > self.index and not await current.applied(self._raft, index):
-            raise StoreError(self._failure or f"{self._path}: this node is not open")
+    async def wait_until_applied(self, index: int) -> None:
+        """Wait until this node has applied ``index``. Raises StoreError if it stops first."""
+        if index <= self.last_applied:
+            return
+        reads = self._raft.reads
+        applied: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
+        callback = partial(_set_result_unless_done, applied)
+        reads.call_when_applied(index, callback)
+        try:
+            if await applied is None:
+                raise StoreError(self._failure or f"{self._path}: this node is not open")
+        finally:
+            reads.cancel_wait(callback)  # the caller may have been cancelled
 
-    # Changing the cluster, on the leader
+    # Membership changes, on the leader. Each returns when it is committed, or raises MembershipRefused or NotLeader.
 
     async def add(self, server: Server) -> None:
-        """Add a node as a non-voter, whatever ``server.voter`` says, or change the address of a member. Returns when
-        the change is committed. Raises MembershipRefused."""
-        await self._change(membership.adding(server))
+        """Add a node as a learner, regardless of ``server.voter``, or change the address of a member."""
+        await self._change_configuration(membership.add_learner(server))
 
-    async def promote(self, node: str) -> None:
-        """Make a non-voter that has caught up a voter. Raises MembershipRefused."""
+    async def promote(self, node_id: str) -> None:
+        """Make a learner a voter. Raises MembershipRefused if it has not caught up with the log."""
         replication, log = self._raft.replication, self._raft.log
-        await self._change(membership.promoting(node, lambda n: replication.match_index(n) + _NEAR > log.last))
 
-    async def demote(self, node: str) -> None:
-        """Make a voter a non-voter, unless it is the last voter. Raises MembershipRefused."""
-        await self._open_rounds.contact.wait_for_others(node)
-        await self._change(membership.demoting(node, self._node))
+        def is_caught_up(learner: str) -> bool:
+            return replication.match_index(learner) + _MAX_PROMOTION_LAG_ENTRIES > log.last_index
 
-    async def remove(self, node: str) -> None:
-        """Remove a node from the cluster. The node is informed and stops taking part. Has no effect if the node is not
-        a member. The leader cannot remove itself. Raises MembershipRefused."""
-        await self._open_rounds.contact.wait_for_others(node)
-        await self._change(membership.removing(node, self._node))
+        await self._change_configuration(membership.promote(node_id, is_caught_up))
 
-    async def _change(self, change: Change) -> None:
-        async with self._one_change:  # the log accepts only one change at a time
-            await self._commit(Proposal(b"", _ignored, change=change))
+    async def demote(self, node_id: str) -> None:
+        """Make a voter a learner. Raises MembershipRefused for the leader, or if no quorum would remain."""
+        await self._wait_for_quorum_without(node_id)
+        await self._change_configuration(membership.demote(node_id, self._node_id))
 
-    async def transfer(self, node: str | None = None) -> None:
-        """Hand the leadership to a voter (None: to the one with the most entries), and return when another node leads.
-        Raises MembershipRefused if no voter is suitable, or none took over in time."""
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    async def remove(self, node_id: str) -> None:
+        """Remove a node, which is notified and stops. Does nothing if it is not a member. Raises MembershipRefused for
+        the leader, or if no quorum would remain."""
+        await self._wait_for_quorum_without(node_id)
+        await self._change_configuration(membership.remove(node_id, self._node_id))
 
-        def finish(error: Exception | None) -> None:
-            if not done.done():
-                done.set_result(None) if error is None else done.set_exception(error)
+    async def _wait_for_quorum_without(self, node_id: str) -> None:
+        """Wait until a quorum of the voters other than ``node_id`` has responded recently, or this node no longer
+        leads. Raises MembershipRefused after a timeout.
+
+        Otherwise the change would make the leader step down: briefly if a remaining voter is just slow, or permanently
+        if the cluster has no quorum without ``node_id``.
+        """
+        raft, deadline = self._raft, self._clock() + _QUORUM_TIMEOUT_SECONDS
+        replication = raft.replication
+        while raft.is_leader:
+            now = self._clock()
+            cutoff = now - raft.timeouts.check_quorum / 2
+            remaining = [voter for voter in raft.election.other_voters if voter != node_id]
+            unresponsive = [
+                voter
+                for voter in remaining
+                if voter not in replication.connected or replication.progress[voter].last_contact <= cutoff
+            ]
+            if 2 * len(unresponsive) < len(remaining) + 1:
+                return
+            if now > deadline:
+                raise MembershipRefused(
+                    f"the cluster would have no majority without node {node_id}, because it does not hear from"
+                    f" {', '.join(unresponsive)}: first start what is missing, or remove it"
+                )
+            await asyncio.sleep(_QUORUM_POLL_INTERVAL_SECONDS)
+
+    async def _change_configuration(self, change: membership.ConfigurationChange) -> None:
+        """Commit a configuration change, after any earlier one: Raft allows only one at a time."""
+        async with self._membership_lock:
+            await self._commit_entry(b"", change=change)
+
+    async def transfer_leadership(self, target: str | None = None) -> None:
+        """Transfer the leadership to the voter ``target``, by default the most up-to-date one, and return when this
+        node has stepped down. Raises MembershipRefused if no voter is suitable, or none takes over in time."""
+        outcome: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+        def on_finished(error: Exception | None) -> None:
+            if not outcome.done():
+                outcome.set_result(None) if error is None else outcome.set_exception(error)
 
         if self._failure:
             raise MembershipRefused(self._failure)
-        self._raft.handover.begin(node, finish)
-        self._open_rounds.wake()
-        await done
+        self._raft.leadership_transfer.start(target, on_finished)
+        self._open_node_loop.wake()
+        await outcome
 
-    async def _commit(self, proposal: Proposal) -> int:
-        if not self.leading:
+    async def _commit_entry(
+        self, command: bytes, *, term: int = 0, change: membership.ConfigurationChange | None = None
+    ) -> tuple[int, int]:
+        """Commit one ``Proposal`` as an entry of its own, bypassing group commit. Returns its index and term."""
+        if not self.is_leader:
             raise NotLeader(self._raft.leader)
-        done = SharedFuture[int](loop=asyncio.get_running_loop())
-        proposal.done = partial(settle, done)
-        self._raft.propose(proposal)  # not in the next round, which would lose it if the current one fails
-        self._open_rounds.wake()
-        return await done
+        committed = SharedFuture[int](loop=asyncio.get_running_loop())
+        proposal = Proposal(command, partial(resolve_proposal, committed), change=change, term=term)
+        self._raft.propose(proposal)  # not through the inbox, where it would be lost if the current cycle fails
+        self._open_node_loop.wake()
+        return await committed, proposal.term
 
     # Snapshots
 
     async def snapshot(self, path: str) -> int:
-        """Write the whole state to a new SQLite file at ``path``. Returns its index. All values are ciphertext."""
+        """Copy the state machine to a new SQLite file at ``path``, and return its index. All values are ciphertext."""
 
-        def write() -> int:
+        def write_copy() -> int:
             target = Path(path)
             try:
                 os.close(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
             except OSError as error:
                 raise StoreError(f"{path}: {error.strerror}") from error
-            return self._machine.copy(target)
+            return self._state_machine.copy_to(target)
 
-        return await asyncio.to_thread(write)
+        return await asyncio.to_thread(write_copy)
 
     @asynccontextmanager
     async def restoring(self, path: str) -> AsyncIterator[Callable[[], Awaitable[int]]]:
-        """Like ``Snapshots.restoring``, for all nodes. Only on the leader. Fails if another node becomes the leader in
-        the meantime."""
-        async with self._one_restore, restoring.staged(Path(path), self._commit_everywhere) as switch:
+        """Stage the snapshot at ``path`` on all nodes, and yield the function that switches to it (see
+        ``Snapshots.restoring``). Only on the leader; fails if the leader changes in the meantime."""
+        async with self._restore_lock, restore.stage_snapshot(Path(path), self._commit_on_all_nodes) as switch:
             yield switch
 
-    async def _commit_everywhere(self, command: bytes, term: int) -> tuple[int, int]:
-        """Like ``restoring.Commit``. Does not wait for nodes that are too slow."""
-        proposal = Proposal(command, _ignored, term=term)
-        index = await self._commit(proposal)
-        replication, until = self._raft.replication, self._clock() + _PATIENCE
-        while self.leading and self._clock() < until:
-            there = [each for node, each in replication.followers.items() if node in replication.connected]
-            if all(follower.match_index >= index for follower in there):
+    async def _commit_on_all_nodes(self, command: bytes, term: int) -> tuple[int, int]:
+        """Commit ``command`` in ``term`` (0: any), then wait a few seconds at most until all connected members have it.
+        Returns its index and term."""
+        index, term = await self._commit_entry(command, term=term)
+        replication, deadline = self._raft.replication, self._clock() + _RESTORE_REPLICATION_TIMEOUT_SECONDS
+        while self.is_leader and self._clock() < deadline:
+            connected_members = replication.connected.intersection(replication.progress)
+            if all(replication.match_index(peer) >= index for peer in connected_members):
                 break
-            await asyncio.sleep(_LOOK)
-        return index, proposal.term
+            await asyncio.sleep(_RESTORE_POLL_INTERVAL_SECONDS)
+        return index, term
 
 
-def _ignored(index: int, error: Exception | None) -> None:
-    """Placeholder until the real callback is set."""
+def _set_result_unless_done(future: asyncio.Future[int | None], index: int | None) -> None:
+    """Resolve ``future``, unless the task that waited for it was cancelled."""
+    if not future.done():
+        future.set_result(index)

@@ -1,4 +1,4 @@
-"""Batches that were proposed since the last round. They become a single entry, which needs only one sync."""
+"""Group commit: the batches that are proposed between two cycles become one log entry, which needs one fsync."""
 
 from __future__ import annotations
 
@@ -15,86 +15,87 @@ from .consensus.raft import Raft
 from .interface import Overloaded
 from .log import commands
 
-_GROUP = 4 << 20
-"""When the values of a group reach this number of bytes, it accepts no more batches."""
-_MOST, _MOST_BYTES = 10_000, 64 << 20
-"""How many batches, and bytes of their values, may wait to be committed before further ones are refused."""
+_MAX_GROUP_BYTES = 4 << 20
+"""A group accepts no more batches once its values reach this size."""
+_MAX_UNCOMMITTED_BATCHES = 10_000
+_MAX_UNCOMMITTED_BYTES = 64 << 20
 
 
 class _Group:
-    """Batches that become one entry, in their order."""
+    """Batches that are merged into one entry. Later rows replace earlier ones."""
 
-    __slots__ = ("count", "done", "queued", "rows", "size")
+    __slots__ = ("committed", "count", "queued_at", "rows", "size")
 
-    def __init__(self, queued: float) -> None:
+    def __init__(self, queued_at: float) -> None:
         self.rows: dict[str, bytes | None] = {}
         self.count = self.size = 0
-        self.queued = queued
-        self.done = SharedFuture[int](loop=asyncio.get_running_loop())
+        self.queued_at = queued_at
+        self.committed = SharedFuture[int](loop=asyncio.get_running_loop())
 
 
-class Batches:
-    """The batches that are not in an entry yet. This class also counts the batches that are not committed yet."""
+class GroupCommit:
+    """Queues batches until the next cycle, and limits how many may be uncommitted."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._groups: deque[_Group] = deque()
-        self.waiting = 0
-        """Number of batches without an answer."""
-        self._waiting_bytes = 0  # bytes of their values
+        self.uncommitted_batches = 0
+        self._uncommitted_bytes = 0  # bytes of their values
 
     def __bool__(self) -> bool:
+        """Return whether any batches are queued."""
         return bool(self._groups)
 
     def admit(self) -> None:
-        """Raise Overloaded if too much waits to be committed."""
-        if self.waiting >= _MOST or self._waiting_bytes >= _MOST_BYTES:
+        """Raise Overloaded if too many batches or bytes are waiting to be committed."""
+        if self.uncommitted_batches >= _MAX_UNCOMMITTED_BATCHES or self._uncommitted_bytes >= _MAX_UNCOMMITTED_BYTES:
             raise Overloaded(
-                f"{self.waiting} writes of {self._waiting_bytes >> 10} KiB wait to be committed already, and a"
-                " majority of the cluster may be gone: nothing was written, try again"
+                f"{self.uncommitted_batches} writes of {self._uncommitted_bytes >> 10} KiB wait to be committed"
+                " already, and a majority of the cluster may be gone: nothing was written, try again"
             )
 
     def add(self, batch: Batch) -> asyncio.Future[int]:
-        """Add a batch. The result is the index of its entry, as soon as that is committed and applied."""
+        """Queue a batch. The future gets the index of its entry once that is committed and applied."""
         groups = self._groups
-        if not groups or groups[-1].size >= _GROUP:
+        if not groups or groups[-1].size >= _MAX_GROUP_BYTES:
             groups.append(_Group(self._clock()))
         group = groups[-1]
         group.rows.update(batch)
         size = sum(map(len, filter(None, batch.values())))
         group.size += size
         group.count += 1
-        self.waiting += 1
-        self._waiting_bytes += size
-        return group.done
+        self.uncommitted_batches += 1
+        self._uncommitted_bytes += size
+        return group.committed
 
     def propose_to(self, raft: Raft) -> None:
-        """Propose the groups as entries."""
+        """Propose each queued group as one entry. If one cannot be encoded, it and all later groups fail."""
         while self._groups:
             group = self._groups.popleft()
             try:
-                command = commands.batch(group.rows)
+                command = commands.encode_batch(group.rows)
             except (StoreError, ValueError) as error:
                 self._groups.appendleft(group)
-                self.fail(StoreError(str(error)))  # later groups may depend on it
+                self.fail_queued(StoreError(str(error)))  # later groups may depend on it
                 return
-            raft.propose(Proposal(command, partial(self._finish, group), group.queued, group.rows))
+            raft.propose(Proposal(command, partial(self._complete_group, group), group.queued_at, group.rows))
 
-    def fail(self, error: StoreError) -> None:
-        """Fail all groups: none of them becomes an entry."""
+    def fail_queued(self, error: StoreError) -> None:
+        """Fail all groups that have not been proposed yet."""
         for group in self._groups:
-            self._finish(group, 0, error)
+            self._complete_group(group, 0, error)
         self._groups.clear()
 
-    def _finish(self, group: _Group, index: int, error: Exception | None) -> None:
-        self.waiting -= group.count
-        self._waiting_bytes -= group.size
-        settle(group.done, index, error)
+    def _complete_group(self, group: _Group, index: int, error: Exception | None) -> None:
+        """Remove a group from the uncommitted totals, and resolve its future."""
+        self.uncommitted_batches -= group.count
+        self._uncommitted_bytes -= group.size
+        resolve_proposal(group.committed, index, error)
 
 
-def settle(done: asyncio.Future[int], index: int, error: Exception | None) -> None:
-    """Pass on the result of a proposal."""
+def resolve_proposal(committed: asyncio.Future[int], index: int, error: Exception | None) -> None:
+    """Resolve a proposal's future with its index, or with ``error`` if there is one."""
     if error is None:
-        done.set_result(index)
+        committed.set_result(index)
     else:
-        done.set_exception(error)
+        committed.set_exception(error)

@@ -1,4 +1,4 @@
-"""What the rest of Caveau exchanges with a node of a cluster (``driver``): members, states, events and errors."""
+"""The types that the rest of Caveau exchanges with a ``Driver``: configurations, status, events and errors."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A member of the cluster. ``address``: ``host:port`` at which other nodes reach it."""
+    """A member of the cluster: a voter, or else a learner. Other nodes connect to ``address``, a ``host:port``."""
 
     id: str
     address: str
@@ -28,7 +28,7 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The members from the entry ``index`` on. No members and index 0 mean that this node has not learned them yet."""
+    """The members of the cluster from the log entry ``index`` on. It is empty on a node that has not joined yet."""
 
     servers: tuple[Server, ...] = ()
     index: int = 0
@@ -37,18 +37,19 @@ class Configuration:
     def voters(self) -> tuple[Server, ...]:
         return tuple(server for server in self.servers if server.voter)
 
-    def find(self, node: str) -> Server | None:
-        return next((server for server in self.servers if server.id == node), None)
+    def find(self, node_id: str) -> Server | None:
+        """Return the member with this ID, or None."""
+        return next((server for server in self.servers if server.id == node_id), None)
 
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """What the leader knows about another node. Durations are in seconds; None: not measured yet."""
+    """What the leader knows about another member. Durations are in seconds, and None until measured."""
 
     id: str
     connected: bool
-    match: int  # the last entry that it has
-    silent: float  # time since its last answer
+    match_index: int  # the highest entry known to be on its disk
+    seconds_since_contact: float
     round_trip: float | None = None
     fsync: float | None = None
 
@@ -61,34 +62,34 @@ class Status:
     role: Role
     term: int
     leader: Server | None
-    first: int  # the oldest entry still in the log
-    last: int
-    commit: int
-    applied: int
-    configuration: Configuration  # the newest one, in force from its entry on
-    before: Configuration | None = None  # the last committed one, if the newest is not committed yet
-    pending: int = 0  # number of proposals without an answer
+    first_index: int  # the oldest entry still in the log
+    last_index: int
+    commit_index: int
+    last_applied: int
+    configuration: Configuration  # the latest one, committed or not
+    previous_configuration: Configuration | None = None  # set while the latest one is not committed
+    pending: int = 0  # number of incomplete proposals
     peers: tuple[Peer, ...] = ()  # on the leader
-    connected: Collection[str] = ()  # the other nodes that this one reaches
-    failure: str = ""  # why this node has stopped taking part
+    connected: Collection[str] = ()  # IDs of the connected nodes
+    failure: str = ""  # why this node has stopped
     removed: bool = False  # it has stopped because it was removed from the cluster
 
     @property
-    def agreed(self) -> Configuration:
-        """The committed members. The failure of a minority cannot undo them."""
-        return self.before or self.configuration
+    def committed_configuration(self) -> Configuration:
+        """The latest committed configuration, which the failure of a minority cannot revert."""
+        return self.previous_configuration or self.configuration
 
 
 @dataclass(frozen=True, slots=True)
 class CommitTrace:
-    """How long the stages of a commit took on the leader, in seconds."""
+    """The durations of the stages of one commit on the leader, in seconds."""
 
     index: int
     size: int  # bytes of the entry
     queue: float  # from proposing the first batch of the group until the entry is in the log
     write: float  # passing it to the file system
     fsync: float
-    quorum: float  # how much longer it takes until a majority has it on disk
+    quorum: float  # how much longer it takes until a quorum has it on disk
     apply: float
     total: float
     followers: dict[str, FollowerTrace] = field(default_factory=dict)
@@ -96,21 +97,20 @@ class CommitTrace:
 
 @dataclass(frozen=True, slots=True)
 class FollowerTrace:
-    """``round_trip``: time from sending to the answer, including ``fsync``."""
+    """The time in seconds from an AppendEntries to its response, and the part of it spent in ``fsync``."""
 
     round_trip: float
     fsync: float
 
 
 class NotLeader(StoreError):
-    """Only the leader can do this, and this node is not the leader. Nothing was written. ``leader``: the last known
-    leader, which may be out of date."""
+    """The operation requires the leader, and nothing was written. ``leader`` is the last known one."""
 
     status = 503
 
     def __init__(self, leader: Server | None) -> None:
-        where = f"it is {leader.id} at {leader.address}" if leader else "none is known at the moment"
-        super().__init__(f"this node is not the leader of the cluster: {where}")
+        hint = f"it is {leader.id} at {leader.address}" if leader else "none is known at the moment"
+        super().__init__(f"this node is not the leader of the cluster: {hint}")
         self.leader = leader
 
 
@@ -121,27 +121,28 @@ class Overloaded(StoreError):
 
 
 class MembershipRefused(InvalidRequest):
-    """The change is invalid, or the previous one is not complete. Nothing was changed."""
+    """A membership change or leadership transfer is invalid, or not possible now. Nothing was changed."""
 
 
 class Listener(Protocol):
-    """Receives events on the event loop. Its methods must not suspend or raise. A subclass needs only some of them."""
+    """Receives a node's events on the event loop. The methods must not block or raise, and are all optional."""
 
-    def leading(self, term: int) -> None:
-        """This node has become the leader, and has applied everything that was committed before."""
+    def on_leader_ready(self, term: int) -> None:
+        """Handle that this node has become the leader and has applied all entries of earlier terms."""
         return
 
-    def following(self, term: int, leader: Server | None) -> None:
-        """This node does not lead (any more), or its leader has changed."""
+    def on_follower(self, term: int, leader: Server | None) -> None:
+        """Handle that this node has stopped leading, or that its leader or term has changed."""
 
-    def applied(self, index: int, keys: Collection[str] | None) -> None:
-        """Other nodes have changed ``keys`` (None: any key may have changed)."""
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None:
+        """Handle applied entries from another leader, which changed ``keys``. None means any key, after a snapshot or
+        restore."""
         return
 
-    def configured(self, configuration: Configuration) -> None:
-        """The members of the cluster have changed."""
+    def on_configuration_change(self, configuration: Configuration) -> None:
+        """Handle a new latest configuration, which may not be committed yet."""
         return
 
-    def failed(self, reason: str) -> None:
-        """This node has stopped taking part, because its disk failed or it was removed. If the disk was only full, the
-        node may continue later; then one of the other methods is called."""
+    def on_failure(self, reason: str) -> None:
+        """Handle that this node has stopped, because its disk failed, its log diverged or it was removed. After a full
+        disk it may resume, and other events follow."""

@@ -1,7 +1,7 @@
-"""Runs the rounds of a node in the event loop.
+"""Runs the cycles of a ``Raft`` node on the event loop, and its disk operations on worker threads.
 
-Operations that wait for the disk run in a worker. Everything that arrives in the meantime waits for the next round, so
-all that is proposed during one sync becomes a single entry with a single sync.
+Input that arrives while a cycle waits for the disk is queued for the next one. All writes proposed during one fsync
+therefore share a single entry and a single fsync (group commit).
 """
 
 from __future__ import annotations
@@ -12,200 +12,262 @@ from collections.abc import Callable
 from functools import partial
 from math import inf
 
-from .consensus.raft import OF_READS, Raft
+from .consensus.raft import SAFE_DURING_CYCLE, AppendEntriesDelayed, Raft
 from .consensus.timeouts import Timeouts
-from .contact import Contact
-from .group_commit import Batches
+from .group_commit import GroupCommit
 from .interface import Listener
-from .log.raft_log import Log
-from .node_storage import Durable
-from .state_machine.base import Step
+from .log.raft_log import RaftLog
+from .node_storage import NodeStorage
+from .state_machine.base import Update
 from .transport.base import Transport
-from .transport.messages import Message
+from .transport.messages import AppendEntries, AppendEntriesResponse, Message
 from .worker import Worker
 
-_BUSY = 0.005
-"""If a sync takes longer than this number of seconds, the disk counts as busy. Any call may then have to wait for it,
-so the event loop makes none."""
-_QUICK = 0.001
-"""If syncs usually take at most this number of seconds and nobody else is waiting, the event loop does them itself.
-Using a thread takes half as long again."""
-_WEIGHT = 0.1  # of the last sync in the average
+_BUSY_DISK_SECONDS = 0.005
+"""While an fsync has taken longer than this, any disk access may block, so the event loop makes none."""
+_MAX_INLINE_FLUSH_SECONDS = 0.001
+"""If flushes average at most this and no other request is waiting, they run on the event loop. Handing one to a thread
+takes half as long again."""
+_FLUSH_AVERAGE_WEIGHT = 0.1  # of the latest sample
 
 
-class Rounds:
-    """The rounds of one node, from opening its log until it is closed or fails. Implements ``Receiver`` for the
-    transport."""
+class Keepalive:
+    """Keeps a node in contact with its peers while a cycle waits for the disk, and after the process was paused.
+
+    Otherwise an SD card that stalls for a second, or a busy CPU, would cause an election that every client waits for.
+    """
+
+    def __init__(self, raft: Raft, clock: Callable[[], float]) -> None:
+        self._raft = raft
+        self._clock = clock
+        self._waiting = False
+        self._waiting_since = self._next_heartbeat_at = 0.0
+        self._timer: asyncio.TimerHandle
+
+    async def wait_for_disk(self, operation: asyncio.Future[object]) -> None:
+        """Wait for a disk operation that blocks the current cycle, and send heartbeats meanwhile."""
+        self._waiting_since = self._clock()
+        self._schedule_heartbeat()
+        self._waiting = True
+        try:
+            await operation
+        finally:
+            self._waiting = False
+            self._timer.cancel()
+            self.detect_pause(self._next_heartbeat_at)
+
+    @property
+    def disk_is_stalled(self) -> bool:
+        """Whether the current cycle has waited for the disk for more than a heartbeat interval."""
+        return self._waiting and self._clock() > self._waiting_since + self._raft.timeouts.heartbeat
+
+    def detect_pause(self, expected_at: float) -> None:
+        """Extend the node's deadlines if the process has woken up more than a heartbeat after ``expected_at``."""
+        delay = self._clock() - expected_at
+        if delay > self._raft.timeouts.heartbeat:
+            self._raft.discount_pause(delay)
+
+    def _schedule_heartbeat(self) -> None:
+        interval = self._raft.timeouts.heartbeat
+        self._next_heartbeat_at = self._clock() + interval
+        self._timer = asyncio.get_running_loop().call_later(interval, self._on_heartbeat_timer)
+
+    def _on_heartbeat_timer(self) -> None:
+        """Send heartbeats, unless the disk has stalled for so long that another node should take over, and rearm."""
+        self.detect_pause(self._next_heartbeat_at)
+        if self._next_heartbeat_at - self._waiting_since < self._raft.timeouts.max_disk_stall:
+            self._raft.send_heartbeats()
+        self._schedule_heartbeat()
+
+
+class NodeLoop:
+    """Drives one ``Raft`` from the opening of its log until it is closed or fails. It is the transport's
+    ``Receiver``."""
 
     def __init__(
         self,
-        node: str,
-        log: Log,
-        durable: Durable,
+        node_id: str,
+        log: RaftLog,
+        storage: NodeStorage,
         transport: Transport,
         listener: Listener,
-        batches: Batches,
+        group_commit: GroupCommit,
         *,
-        crowded: Callable[[], bool],
+        has_concurrent_requests: Callable[[], bool],
         clock: Callable[[], float],
-        chance: Callable[[], float],
+        random: Callable[[], float],
         timeouts: Timeouts,
     ) -> None:
-        """``batches``: what clients propose. ``crowded``: whether anyone besides the writing client needs the event
-        loop. The others are those of ``Raft``."""
         self.raft = Raft(
-            node,
+            node_id,
             log,
-            durable.machine,
+            storage.state_machine,
             listener,
-            deliver=transport.send,
-            room=transport.room,
-            background=partial(self._background, durable.beside),
-            copying=partial(self._background, durable.copies),
+            send=transport.send,
+            can_send=transport.can_send,
+            run_in_background=partial(self._run_in_background, storage.background_worker),
+            run_copy=partial(self._run_in_background, storage.copy_worker),
             clock=clock,
-            chance=chance,
+            random=random,
             timeouts=timeouts,
         )
-        self.contact = Contact(self.raft, clock)
-        self._durable = durable
-        self._batches = batches
-        self._crowded = crowded
+        self._keepalive = Keepalive(self.raft, clock)
+        self._storage = storage
+        self._group_commit = group_commit
+        self._has_concurrent_requests = has_concurrent_requests
         self._clock = clock
-        self._inbox: deque[Callable[[], None]] = deque()
-        self._wake = asyncio.Event()
-        self._enough: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-        self._enough.set_result(None)
-        self._syncing = inf  # when the current sync began
-        self._usual = _BUSY  # average duration of a sync in seconds
+        self._inbox: deque[Callable[[], object]] = deque()
+        self._wakeup = asyncio.Event()
+        # Resolved when the cycle may commit: the log is durable here, or on a quorum of followers.
+        self._can_commit: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+        self._can_commit.set_result(None)
+        self._flush_started_at = inf
+        self._average_flush_seconds = _BUSY_DISK_SECONDS
 
     async def run(self, closing: asyncio.Event) -> None:
-        """Run until ``closing`` is set. Raises what ends the participation of this node."""
-        while not (closing.is_set() and self._at_rest()):
-            await self._round()
+        """Run cycles until ``closing`` is set and no work is left. Any exception means that the node must stop."""
+        while not (closing.is_set() and self._is_drained()):
+            await self._run_cycle()
 
-    def _at_rest(self) -> bool:
-        """Whether stopping now leaves nothing unanswered that this node could still answer. Without other nodes, it can
-        answer everything."""
-        alone = not self.raft.election.voters
-        return not self._batches and not self.raft.busy and not (alone and self.raft.proposals)
+    def _is_drained(self) -> bool:
+        """Return whether no work is left that this node can finish without waiting for other voters."""
+        can_commit_alone = not self.raft.election.other_voters
+        return not self._group_commit and not self.raft.has_work and not (can_commit_alone and self.raft.proposals)
 
     def wake(self) -> None:
-        """There is something for a round to do."""
-        self._wake.set()
+        """Request another cycle."""
+        self._wakeup.set()
 
-    def soon(self, act: Callable[[], None]) -> None:
-        """Call ``act`` at the beginning of the next round."""
-        self._inbox.append(act)
-        self._wake.set()
+    def _call_next_cycle(self, callback: Callable[[], object]) -> None:
+        """Queue ``callback`` for the start of the next cycle, and request that cycle."""
+        self._inbox.append(callback)
+        self._wakeup.set()
 
-    # What comes from other nodes
+    # Receiver
 
-    def received(self, node: str, message: Message) -> None:
-        kind = message["type"]
-        if kind in OF_READS:
-            needs_round = self.raft.receive_read(node, message)
-        elif kind == "next_node_idx":
-            needs_round = self.raft.receive_answer(node, message)
-            if not self._enough.done() and self.raft.replication.others_suffice:
-                self._enough.set_result(None)
-        else:
-            self.contact.received(node, message)
-            self.soon(partial(self.raft.receive, node, message))
+    def on_message(self, sender: str, message: Message) -> None:
+        """Pass a message to ``Raft.step``: immediately if that is safe during a cycle, otherwise in the next one."""
+        raft = self.raft
+        if not isinstance(message, SAFE_DURING_CYCLE):
+            if isinstance(message, AppendEntries) and self._keepalive.disk_is_stalled:
+                raft.step(sender, AppendEntriesDelayed(message))
+            self._call_next_cycle(partial(raft.step, sender, message))
             return
-        if needs_round:
+        requires_cycle = raft.step(sender, message)
+        is_awaited_response = isinstance(message, AppendEntriesResponse) and not self._can_commit.done()
+        if is_awaited_response and raft.replication.followers_form_quorum:
+            self._can_commit.set_result(None)
+        if requires_cycle:
             self.wake()
 
-    def connected(self, node: str, is_there: bool) -> None:
-        self.soon(partial(self.raft.connected, node, is_there))
+    def on_connection_change(self, peer: str, connected: bool) -> None:
+        """Queue the event for the next cycle, in order with the messages."""
+        self._call_next_cycle(partial(self.raft.on_connection_change, peer, connected))
 
-    # A round
+    # A cycle
 
-    async def _round(self) -> None:
+    async def _run_cycle(self) -> None:
+        """Wait for input or a timer, then process the input, flush the log, and apply what is committed."""
         raft = self.raft
-        if not (self._inbox or self._batches or raft.busy):
-            await self._sleep(raft.due())
-        self._wake.clear()
+        if not (self._inbox or self._group_commit or raft.has_work):
+            await self._sleep_until(raft.next_deadline())
+        self._wakeup.clear()
         while self._inbox:
             self._inbox.popleft()()
-        self._batches.propose_to(raft)
-        raft.advance()
-        work = raft.take_work()
-        if work:
-            await self._do(lambda: [task() for task in work])
-        # Only a leader may be ahead of its disk: the answers of all others promise what is on it.
-        if raft.log.dirty or not (raft.log.written or raft.is_leader):
-            await self._flush()
-        steps = raft.settle()
-        if steps:
-            await self._apply(steps)
-        raft.finish(steps)
+        self._group_commit.propose_to(raft)
+        raft.begin_cycle()
+        tasks = raft.take_blocking_tasks()
+        if tasks:
+            await self._run_blocking(lambda: [task() for task in tasks])
+        # Only a leader may run ahead of its disk. A former leader has to wait for a flush that is still in progress,
+        # because its responses now acknowledge what is durable.
+        if raft.log.dirty or not (raft.log.is_durable or raft.is_leader):
+            await self._flush_log()
+        updates = raft.commit()
+        if updates:
+            await self._apply(updates)
+        raft.finish_cycle(updates)
 
-    async def _sleep(self, until: float) -> None:
-        pause = until - self._clock()
-        if pause <= 0:
+    async def _sleep_until(self, deadline: float) -> None:
+        """Sleep until ``deadline`` or a call of ``wake``. If the deadline has passed, just yield."""
+        seconds = deadline - self._clock()
+        if seconds <= 0:
             await asyncio.sleep(0)
             return
-        timer = asyncio.get_running_loop().call_later(pause, self._wake.set)
+        timer = asyncio.get_running_loop().call_later(seconds, self._wakeup.set)
         try:
-            await self._wake.wait()
+            await self._wakeup.wait()
         finally:
             timer.cancel()
-        self.contact.resumed(until)
+        self._keepalive.detect_pause(deadline)
 
-    async def _flush(self) -> None:
-        """Write the log to disk. A leader does not wait for its disk if a majority of the others is quicker."""
+    async def _flush_log(self) -> None:
+        """Flush the log: inline if the disk is fast and nothing else is waiting, otherwise on a thread. A leader
+        returns early if a quorum of followers has the entries first."""
         raft, log = self.raft, self.raft.log
-        needs_thread = log.flushes or (raft.is_leader and raft.election.voters) or self._usual > _QUICK
-        flush = log.flushing()
-        self._syncing = min(self._syncing, self._clock())
-        if not needs_thread and self._batches.waiting <= 1 and not self._crowded():
+        needs_thread = (
+            log.flush_in_progress
+            or (raft.is_leader and raft.election.other_voters)
+            or self._average_flush_seconds > _MAX_INLINE_FLUSH_SECONDS
+        )
+        flush = log.prepare_flush()
+        self._flush_started_at = min(self._flush_started_at, self._clock())
+        if not needs_thread and self._group_commit.uncommitted_batches <= 1 and not self._has_concurrent_requests():
             flush()
-            self._flushed()
+            self._record_flush()
             return
-        self._enough = asyncio.get_running_loop().create_future()
-        self._durable.worker.do(flush).add_done_callback(partial(self._end_flush, self._enough))
-        await self.contact.during(self._enough)
+        self._can_commit = asyncio.get_running_loop().create_future()
+        self._storage.commit_worker.submit(flush).add_done_callback(partial(self._on_flush_done, self._can_commit))
+        await self._keepalive.wait_for_disk(self._can_commit)
 
-    def _end_flush(self, enough: asyncio.Future[object], flushed: asyncio.Future[object]) -> None:
-        """``enough``: for which the round has waited."""
-        self._flushed()
-        error = flushed.exception()
+    def _on_flush_done(self, can_commit: asyncio.Future[object], flush: asyncio.Future[object]) -> None:
+        """Handle a completed flush, and resolve ``can_commit``, the future that its cycle waits on. If that cycle has
+        already moved on, an error is raised in the next one."""
+        self._record_flush()
+        error = flush.exception()
         if error is None:
-            if not enough.done():
-                enough.set_result(None)
-            self.wake()  # messages may have waited for the disk
-        elif enough.done():
-            self.soon(partial(_raise, error))
+            if not can_commit.done():
+                can_commit.set_result(None)
+            self.wake()  # messages may be waiting in the outbox
+        elif can_commit.done():
+            self._call_next_cycle(partial(_raise, error))
         else:
-            enough.set_exception(error)
+            can_commit.set_exception(error)
 
-    def _flushed(self) -> None:
-        last = self.raft.log.wal.last
-        self._usual += (last.write + last.sync - self._usual) * _WEIGHT
-        self._syncing = inf if self.raft.log.written else self._clock()
+    def _record_flush(self) -> None:
+        """Update the average duration of a flush, and the start time that ``disk_is_busy`` uses."""
+        flush = self.raft.log.wal.last_flush
+        seconds = flush.write_seconds + flush.sync_seconds
+        self._average_flush_seconds += (seconds - self._average_flush_seconds) * _FLUSH_AVERAGE_WEIGHT
+        self._flush_started_at = inf if self.raft.log.is_durable else self._clock()
 
     @property
-    def busy(self) -> bool:
-        """Whether a sync is waiting for the disk."""
-        return self._clock() - self._syncing > _BUSY
+    def disk_is_busy(self) -> bool:
+        """Whether a flush has been in progress for more than a few milliseconds."""
+        return self._clock() - self._flush_started_at > _BUSY_DISK_SECONDS
 
-    async def _apply(self, steps: list[Step]) -> None:
-        machine = self._durable.machine
-        if machine.in_memory(steps):
-            machine.apply(steps)
+    async def _apply(self, updates: list[Update]) -> None:
+        """Apply updates to the state machine: inline if they stay in memory, otherwise on a thread."""
+        state_machine = self._storage.state_machine
+        if state_machine.can_buffer(updates):
+            state_machine.apply(updates)
         else:
-            await self._do(partial(machine.apply, steps))
+            await self._run_blocking(partial(state_machine.apply, updates))
 
-    async def _do(self, task: Callable[[], object]) -> None:
-        """Let a worker do what this round needs."""
-        await self.contact.during(self._durable.worker.do(task))
+    async def _run_blocking(self, task: Callable[[], object]) -> None:
+        """Run ``task`` on the commit worker, and hold the cycle until it is done."""
+        await self._keepalive.wait_for_disk(self._storage.commit_worker.submit(task))
 
-    def _background(self, worker: Worker, work: Callable[[], object], then: Callable[[object], None]) -> None:
-        def done(future: asyncio.Future[object]) -> None:
+    def _run_in_background(
+        self, worker: Worker, task: Callable[[], object], callback: Callable[[object], None]
+    ) -> None:
+        """Run ``task`` on ``worker``. A later cycle passes its result to ``callback``, or raises its exception."""
+
+        def on_done(future: asyncio.Future[object]) -> None:
             error = future.exception()
-            self.soon(partial(then, future.result()) if error is None else partial(_raise, error))
+            self._call_next_cycle(partial(callback, future.result()) if error is None else partial(_raise, error))
 
-        worker.do(work).add_done_callback(done)
+        worker.submit(task).add_done_callback(on_done)
 
 
 def _raise(error: BaseException) -> None:

@@ -1,4 +1,4 @@
-"""Everything that a node has on disk: its log and its state, with the threads that use them."""
+"""A node's directory: its log, its state machine, the threads that access them, and recovery at startup."""
 
 from __future__ import annotations
 
@@ -13,117 +13,127 @@ from ...framework.errors import StoreError
 from ...framework.files import sync
 from .interface import Configuration
 from .log.disk import Disk
-from .log.raft_log import Log
-from .log.wal import Wal, try_out
-from .recovery import REMOVED, recover
-from .state_machine.sqlite import SqliteMachine
+from .log.raft_log import RaftLog
+from .log.wal import Wal, probe_free_space
+from .state_machine.base import INITIAL_INDEX, StateMachine
+from .state_machine.sqlite import SqliteStateMachine
 from .worker import Worker
 
 _log = logging.getLogger(__name__)
 
+REMOVED_MARKER = "removed"
+"""The file whose presence shows that the node was removed from its cluster."""
 
-class Durable:
-    """The disk of a node, in its own directory. ``worker`` runs the operations that rounds wait for, and ``beside``
-    those that they do not wait for. ``copies`` runs operations on the whole state, which take long. ``reads`` runs
-    reads while the disk is busy; otherwise the event loop makes them itself."""
 
-    worker: Worker
-    beside: Worker
-    copies: Worker
-    reads: Worker
+class NodeStorage:
+    """The on-disk storage of one node."""
 
-    def __init__(self, node: str, path: Path, disk: Callable[[Path], Disk], vital: Collection[str]) -> None:
-        """``disk``: opens the directory of the log; raises StoreError and OSError. ``vital``: as for the machine."""
-        self._node = node
+    commit_worker: Worker  # for operations that a cycle waits for
+    background_worker: Worker  # for those that it does not wait for
+    copy_worker: Worker  # for slow operations on the whole state machine
+    read_worker: Worker  # for reads that could block the event loop
+
+    def __init__(self, node_id: str, path: Path, disk: Callable[[Path], Disk], critical_keys: Collection[str]) -> None:
+        """``disk`` opens and locks the directory, or raises StoreError or OSError. For ``critical_keys``, see
+        ``SqliteStateMachine``."""
+        self._node_id = node_id
         self._path = path
         self._open_disk = disk
         self._disk: Disk | None = None
-        self.machine = SqliteMachine(path, vital)
+        self.state_machine = SqliteStateMachine(path, critical_keys)
 
-    async def bootstrap(self, members: Configuration) -> None:
-        """Create a new cluster. Raises StoreError if the node is not new."""
+    async def bootstrap(self, configuration: Configuration) -> None:
+        """Store the initial configuration of a new cluster. Raises StoreError if the node is not new."""
 
-        def begin() -> None:
-            self._claim()
-            self.machine.open()
-            self.machine.bootstrap(members)
+        def initialize() -> None:
+            self._lock_directory()
+            self.state_machine.open()
+            self.state_machine.bootstrap(configuration)
 
         try:
-            await asyncio.to_thread(begin)
+            await asyncio.to_thread(initialize)
         finally:
-            await asyncio.to_thread(self._release)
+            await asyncio.to_thread(self._release_directory)
 
-    async def open(self) -> Log:
-        """Open the log and the state. Raises StoreError that says what is wrong with them."""
-        name = f"raft {self._node}"
-        self.worker, self.beside = Worker(name), Worker(f"{name} beside")
-        self.copies, self.reads = Worker(f"{name} copies"), Worker(f"{name} reads")
+    async def open(self) -> RaftLog:
+        """Start the workers, lock the directory, open the state machine, and return the recovered log. Raises
+        StoreError."""
+        name = f"raft {self._node_id}"
+        self.commit_worker, self.background_worker = Worker(name), Worker(f"{name} background")
+        self.copy_worker, self.read_worker = Worker(f"{name} copies"), Worker(f"{name} reads")
 
-        def begin() -> Log:
-            disk = self._claim()
-            self.machine.open()
+        def open_files() -> RaftLog:
+            disk = self._lock_directory()
+            self.state_machine.open()
             return self._recover(disk)
 
         try:
-            return await asyncio.to_thread(begin)
+            return await asyncio.to_thread(open_files)
         except BaseException:
             await self.stop()
             raise
 
-    async def resume(self, failed: Log, pause: Callable[[], Awaitable[bool]]) -> Log | None:
-        """After the disk was full, wait until it accepts writes again, and return the log as after a restart.
-        ``pause``: waits until the next attempt; if it returns False, there is none and the result is None."""
+    async def reopen_when_writable(
+        self, failed_log: RaftLog, wait_before_retry: Callable[[], Awaitable[bool]]
+    ) -> RaftLog | None:
+        """Wait until a full disk accepts writes again, and return the log as recovered from it. Returns None as soon as
+        ``wait_before_retry`` returns False."""
         disk = self._disk
         assert disk is not None
-        while await pause():
+        while await wait_before_retry():
             try:
-                await self.beside.do(partial(try_out, disk))
+                await self.background_worker.submit(partial(probe_free_space, disk))
             except OSError:
                 continue
             try:
-                await self.close_log(failed, damaged=True)
-                return await asyncio.to_thread(self._restart, disk, failed)
+                await self.close_log(failed_log, ignore_errors=True)
+                return await asyncio.to_thread(self._recover_after_full_disk, disk, failed_log)
             except StoreError as error:
                 _log.error("this node cannot go on yet: %s", error)
         return None
 
-    async def close_log(self, log: Log, *, damaged: bool) -> None:
-        """Close the log. If it is ``damaged``, only data that was never promised to others may be missing."""
+    async def close_log(self, log: RaftLog, *, ignore_errors: bool) -> None:
+        """Flush and close the log. Errors may be ignored after a failure, because unflushed entries were never
+        acknowledged."""
         try:
-            await self.worker.do(log.close)
+            await self.commit_worker.submit(log.close)
         except StoreError as error:
-            if not damaged:
+            if not ignore_errors:
                 raise
             _log.info("%s", error)
 
     async def stop(self) -> None:
-        """Stop the workers first, because their operations use the state."""
-        self.machine.copying.clear()
-        for worker in (self.worker, self.beside, self.copies, self.reads):
+        """Cancel running copies, stop the workers, and then close the state machine and unlock the directory."""
+        self.state_machine.copies_allowed.clear()
+        for worker in (self.commit_worker, self.background_worker, self.copy_worker, self.read_worker):
             await asyncio.to_thread(worker.stop)
-        await asyncio.to_thread(self._release)
+        await asyncio.to_thread(self._release_directory)
 
-    def _claim(self) -> Disk:
+    def _lock_directory(self) -> Disk:
+        """Open the directory for exclusive use. Raises StoreError."""
         try:
             disk = self._disk = self._open_disk(self._path)
         except OSError as error:
             raise StoreError(f"{self._path}: {error.strerror}") from error
         return disk
 
-    def _recover(self, disk: Disk) -> Log:
-        log = recover(Wal(disk, later=self.beside.begin), self.machine)
-        log.flushing()()
-        self.machine.log_first = log.wait_for
+    def _recover(self, disk: Disk) -> RaftLog:
+        """Recover and flush the log, and make the state machine's writes wait for it from now on."""
+        log = recover_log(Wal(disk, run_later=self.background_worker.submit_detached), self.state_machine)
+        log.prepare_flush()()
+        self.state_machine.wait_for_log = log.wait_until_durable
         return log
 
-    def _restart(self, disk: Disk, failed: Log) -> Log:
-        if self.machine.index > failed.on_disk:  # others had these entries on disk, and will send them again
-            self.machine.close()
-            self.machine.open()
+    def _recover_after_full_disk(self, disk: Disk, failed_log: RaftLog) -> RaftLog:
+        """Recover the log, after discarding applied changes that are ahead of what ``failed_log`` had made durable."""
+        if self.state_machine.index > failed_log.durable_index:  # a quorum has these entries, and resends them
+            self.state_machine.close()
+            self.state_machine.open()
         return self._recover(disk)
 
-    def _release(self) -> None:
-        self.machine.close()
+    def _release_directory(self) -> None:
+        """Close the state machine, and unlock the directory."""
+        self.state_machine.close()
         disk, self._disk = self._disk, None
         if disk is not None:
             disk.close()
@@ -131,15 +141,19 @@ class Durable:
     # A node that was removed from its cluster
 
     async def was_removed(self) -> bool:
-        return await asyncio.to_thread((self._path / REMOVED).exists)
+        """Return whether ``mark_removed`` was called for this directory, even before a restart."""
+        return await asyncio.to_thread((self._path / REMOVED_MARKER).exists)
 
     async def mark_removed(self, index: int) -> None:
         """Record the removal on disk, so that it is known after a restart."""
-        await self.worker.do(partial(self._mark_removed, index))
+        await self.commit_worker.submit(partial(self._write_removed_marker, index))
 
-    def _mark_removed(self, index: int) -> None:
+    def _write_removed_marker(self, index: int) -> None:
+        """Write and sync the marker file. An error is only logged."""
         try:
-            descriptor = os.open(self._path / REMOVED, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+            descriptor = os.open(
+                self._path / REMOVED_MARKER, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600
+            )
             try:
                 os.write(descriptor, f"This node is no member of the cluster from entry {index} on.\n".encode())
                 sync(descriptor)
@@ -147,3 +161,31 @@ class Durable:
                 os.close(descriptor)
         except OSError as error:
             _log.error("it cannot be noted that this node was removed: %s: %s", self._path, error.strerror)
+
+
+def recover_log(wal: Wal, state_machine: StateMachine) -> RaftLog:
+    """Open ``wal`` and check it against the state machine. The log is always written first, so it must contain the last
+    applied entry. Raises StoreError if either one has lost data."""
+    recovered = wal.open()
+    entries = recovered.entries
+    log = RaftLog(
+        wal, entries, recovered.term, recovered.voted_for or None, state_machine.index, state_machine.configuration
+    )
+    if entries and log.term_at(state_machine.index) == state_machine.term:
+        return log
+    if entries and log.first_index > state_machine.index:
+        raise StoreError(
+            f"the state of this node ends at entry {state_machine.index}, and its log begins only at"
+            f" {log.first_index}: one of them is an old copy. Remove this node from the cluster, empty its directory"
+            " and let it join anew"
+        )
+    # The state machine may be ahead of the log in two cases: the node is new, or it crashed between installing a
+    # snapshot and resetting the log.
+    if state_machine.index == state_machine.snapshot_index or (state_machine.index == INITIAL_INDEX and not entries):
+        log.reset(state_machine.index, state_machine.term, state_machine.configuration)
+        return log
+    log_end = f"ends at entry {log.last_index}" if entries else "is empty"
+    raise StoreError(
+        f"the log of this node {log_end}, but entry {state_machine.index} was applied: its end is lost, and with it"
+        " what this node has promised to others. Remove it from the cluster, empty its directory and let it join anew"
+    )

@@ -1,82 +1,67 @@
-"""Operations on a node's directory while no process uses it: see how far the node is, and, if most voters are
-permanently lost, let it continue with other members."""
+"""Disaster recovery on a stopped node: inspect its log, and force a new configuration after the quorum is permanently
+lost."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from ...framework.errors import StoreError
 from ...framework.records import dataclass
 from .interface import Configuration, Server
 from .log.disk import Directory
-from .log.raft_log import Log
+from .log.raft_log import RaftLog
 from .log.wal import Wal
-from .recovery import REMOVED, recover
-from .state_machine.base import steps
-from .state_machine.sqlite import SqliteMachine
+from .node_storage import REMOVED_MARKER, recover_log
+from .state_machine.base import to_updates
+from .state_machine.sqlite import SqliteStateMachine
 
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """How far a node is. Of two nodes, the one with the greater ``(term, last)`` has everything that was ever
-    acknowledged by both."""
+    """How far a node's log reaches. Of two nodes, the one with the greater ``(term, last)`` is more up-to-date
+    (§5.4.1)."""
 
     term: int  # of the last entry
     last: int
     applied: int
-    members: Configuration
+    configuration: Configuration
 
 
 def inspect(path: Path) -> Position:
-    """Read the position of a node. Raises StoreError if it is damaged or in use by a process. Like a normal start, this
-    removes an incomplete write at the end of the log."""
-    with _Node(path) as (log, machine):
-        return Position(log[-1].term, log.last, machine.index, log.members)
+    """Read the position of a stopped node. Raises StoreError if its data is damaged or in use. Like a normal start,
+    this truncates a torn write at the end of the log."""
+    with _open_node(path) as (log, state_machine):
+        return Position(log.last_term, log.last_index, state_machine.index, log.configuration)
 
 
 def force(path: Path, servers: Sequence[Server]) -> Position:
-    """Replace the members with ``servers``. Everything in the log becomes part of the state, acknowledged or not.
+    """Replace the configuration with ``servers``, and apply the whole log, committed or not.
 
-    This is safe only on the surviving node with the most entries, and only if the lost nodes never return with their
-    old data.
+    This is safe only on the most up-to-date surviving node, and only if the lost nodes never return with their old
+    data.
     """
     if not any(server.voter for server in servers):
         raise StoreError("a cluster needs a voter")
-    with _Node(path) as (log, machine):
-        rest = [entry for entry in log[:] if entry.idx > machine.index]
-        machine.apply(steps(rest))
-        members = Configuration(tuple(servers), machine.index)
-        machine.force(members)
-        log.begin(machine.index, machine.term, members)
+    with _open_node(path) as (log, state_machine):
+        unapplied = [entry for entry in log.entries if entry.index > state_machine.index]
+        state_machine.apply(to_updates(unapplied))
+        configuration = Configuration(tuple(servers), state_machine.index)
+        state_machine.force_configuration(configuration)
+        log.reset(state_machine.index, state_machine.term, configuration)
         log.wal.flush()
-        (path / REMOVED).unlink(missing_ok=True)
-        return Position(machine.term, machine.index, machine.index, members)
+        (path / REMOVED_MARKER).unlink(missing_ok=True)
+        return Position(state_machine.term, state_machine.index, state_machine.index, configuration)
 
 
-class _Node:
-    """Opens the log and the state in a directory for a short time."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-
-    def __enter__(self) -> tuple[Log, SqliteMachine]:
-        if not self._path.is_dir():
-            raise StoreError(f"{self._path}: there is no node's directory")
-        self._disk = Directory(self._path)
-        self._machine = SqliteMachine(self._path)
-        try:
-            self._machine.open()
-            self._log = recover(Wal(self._disk), self._machine)
-        except BaseException:
-            self._machine.close()
-            self._disk.close()
-            raise
-        return self._log, self._machine
-
-    def __exit__(self, *error: object) -> None:
-        try:
-            self._log.wal.close()
-        finally:
-            self._machine.close()
-            self._disk.close()
+@contextmanager
+def _open_node(path: Path) -> Iterator[tuple[RaftLog, SqliteStateMachine]]:
+    """Lock a node's directory, and open its log and state machine for the duration of the block."""
+    if not path.is_dir():
+        raise StoreError(f"{path}: there is no node's directory")
+    with closing(Directory(path)) as disk, closing(SqliteStateMachine(path)) as state_machine:
+        state_machine.open()
+        log = recover_log(Wal(disk), state_machine)
+        with closing(log.wal):
+            yield log, state_machine

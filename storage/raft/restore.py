@@ -1,5 +1,5 @@
-"""Turns the file of a snapshot into log commands. Each node collects the parts, and the last command makes them the
-state, at the same index on all nodes."""
+"""Restores a saved snapshot through the log. Each node stages the chunks, and a final command makes them the state
+machine, at the same index on all nodes."""
 
 from __future__ import annotations
 
@@ -13,77 +13,80 @@ from time import perf_counter
 from ...framework.errors import StoreError
 from ..table import connect, explain
 from .log import commands
-from .log.commands import Kind
+from .log.commands import EntryKind
 
-_PART = 1 << 18
-"""Size of a part in bytes. A commit that comes after a part has to wait until the part is on the disks."""
-_LONGEST_PAUSE = 1.0
+_CHUNK_BYTES = 1 << 18
+"""Small, because a client's write that follows a chunk has to wait until the chunk is durable."""
+_MAX_PAUSE_SECONDS = 1.0
 
 Commit = Callable[[bytes, int], Awaitable[tuple[int, int]]]
-"""Commits a command on the leader of a term (0: any term). Returns its index and term as soon as all connected nodes
-have it. Raises NotLeader and OutcomeUnknown."""
+"""Commits a command in the given term (0: any), and returns its index and term once the connected nodes have it. Raises
+NotLeader or OutcomeUnknown."""
 
 
-def parts(path: Path) -> Generator[bytes, None, None]:
-    """The file as a sequence of commands. Raises StoreError if it is damaged or not a state of Caveau."""
+def _read_chunks(path: Path) -> Generator[bytes, None, None]:
+    """Yield the rows of a snapshot file as STAGE commands. Raises StoreError if it is damaged or not a snapshot."""
     try:
-        with closing(connect(path)) as state:
+        with closing(connect(path)) as snapshot:
             rows: dict[str, bytes | None] = {}
             size = 0
-            for key, value in state.execute("SELECT k, v FROM entries ORDER BY k"):
+            for key, value in snapshot.execute("SELECT k, v FROM entries ORDER BY k"):
                 rows[key] = value
                 size += len(value)
-                if size >= _PART:
-                    yield commands.batch(rows, Kind.STAGE)
+                if size >= _CHUNK_BYTES:
+                    yield commands.encode_batch(rows, EntryKind.STAGE)
                     rows, size = {}, 0
             if rows:
-                yield commands.batch(rows, Kind.STAGE)
+                yield commands.encode_batch(rows, EntryKind.STAGE)
     except sqlite3.Error as error:
         raise explain(path, error) from error
 
 
 @asynccontextmanager
-async def staged(path: Path, commit: Commit) -> AsyncIterator[Callable[[], Awaitable[int]]]:
-    """Like ``Snapshots.restoring``. All commands must be from the same leader's term, because another leader discards
-    what was staged."""
-    _, term = await commit(commands.batch({}, Kind.STAGE), 0)
-    needed = True
+async def stage_snapshot(path: Path, commit: Commit) -> AsyncIterator[Callable[[], Awaitable[int]]]:
+    """Stage a snapshot on all nodes, and yield the function that switches to it. Without that call, it is dropped on
+    exit. All commands are tied to one term, because a new leader drops what was staged."""
+    _, term = await commit(commands.encode_batch({}, EntryKind.STAGE), 0)
+    is_staged = True
     try:
-        await _stage(path, commit, term)
+        await _replicate_chunks(path, commit, term)
 
         async def switch() -> int:
-            nonlocal needed
+            """Make the staged snapshot the state machine of all nodes, and return the index of that entry."""
+            nonlocal is_staged
             index, _ = await commit(commands.RESTORE, term)
-            needed = False
+            is_staged = False
             # The next entry tells the other nodes that this one is committed. They must know it before this node is
             # sealed, because the data may have other keys, and sealed nodes do not talk to each other.
-            await _drop(commit, term)
+            await _drop_staged(commit, term)
             return index
 
         yield switch
     finally:
-        if needed:
-            await _drop(commit, term)
+        if is_staged:
+            await _drop_staged(commit, term)
 
 
-async def _stage(path: Path, commit: Commit, term: int) -> None:
-    remaining = parts(path)
+async def _replicate_chunks(path: Path, commit: Commit, term: int) -> None:
+    """Commit the chunks of a snapshot one by one, with pauses that leave time for other requests."""
+    chunks = _read_chunks(path)
     reading: asyncio.Future[bytes | None] | None = None
     try:
         while True:
-            reading = asyncio.ensure_future(asyncio.to_thread(next, remaining, None))
-            if (part := await asyncio.shield(reading)) is None:
+            reading = asyncio.ensure_future(asyncio.to_thread(next, chunks, None))
+            if (chunk := await asyncio.shield(reading)) is None:
                 return
-            began = perf_counter()
-            await commit(part, term)
+            started_at = perf_counter()
+            await commit(chunk, term)
             # Leave half of the time to other requests.
-            await asyncio.sleep(min(perf_counter() - began, _LONGEST_PAUSE))
+            await asyncio.sleep(min(perf_counter() - started_at, _MAX_PAUSE_SECONDS))
     finally:
         if reading is not None:
             await asyncio.wait([reading])  # the thread continues if this is cancelled
-        await asyncio.to_thread(remaining.close)
+        await asyncio.to_thread(chunks.close)
 
 
-async def _drop(commit: Commit, term: int) -> None:
-    with suppress(StoreError):  # another node leads, and discards it
+async def _drop_staged(commit: Commit, term: int) -> None:
+    """Commit a DROP command, even if the caller is cancelled. Errors are ignored."""
+    with suppress(StoreError):  # a new leader drops it itself
         await asyncio.shield(asyncio.ensure_future(commit(commands.DROP, term)))

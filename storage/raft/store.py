@@ -1,4 +1,4 @@
-"""The physical store on Raft. Committed data is on the disks of a majority, and applied on this node."""
+"""The physical store backed by Raft. Committed data is durable on a quorum, and applied on this node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class RaftStore:
     """A ``Physical`` store. Only the leader can commit. Reads show what this node has applied."""
 
     def __init__(self, engine: Driver) -> None:
-        """``engine``: opened and closed together with this store."""
+        """The store opens and closes ``engine``."""
         self.engine = engine
 
     async def open(self) -> None:
@@ -25,37 +25,42 @@ class RaftStore:
         await self.engine.close()
 
     async def get(self, key: str) -> bytes | None:
-        if not self.engine.busy:
+        """Read a value from this node: on the event loop, or on a thread if it is large or the disk is busy."""
+        if not self.engine.disk_is_busy:
             value = self.engine.table.get(key)
             if not isinstance(value, int):
                 return value
         return await self.engine.get_in_thread(key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        """Like ``Physical.list``. A long listing lets other tasks run in between, and may include what they commit."""
+        """List the names under ``prefix``. A long listing yields to other tasks, and may include what they commit."""
         return await self.engine.table.list(prefix, after, limit)
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
+        """Return up to ``limit`` full keys that start with ``prefix`` and sort after ``after``."""
         return self.engine.table.keys(prefix, after, limit)
 
     def admit(self) -> None:
-        """Raise Overloaded if too much waits to be committed, for example because a majority is gone."""
+        """Raise Overloaded if too many writes are waiting to be committed, for example without a quorum."""
         self.engine.admit()
 
     def commit(self, batch: Batch) -> Awaitable[None]:
-        """Like ``Physical.commit``. Fails with NotLeader, or with OutcomeUnknown if the data may have been written."""
+        """Replicate and apply ``batch``. Fails with NotLeader, or with OutcomeUnknown if it may have been written."""
         return cast("Awaitable[None]", self.engine.propose(batch))  # the index is not needed
 
     async def catch_up(self) -> None:
-        """Like ``Replicated.catch_up``."""
+        """Wait until this node has applied every write that was acknowledged before the call."""
         await self.engine.read_index()
 
     @property
     def scratch(self) -> Path:
+        """A directory for temporary files, on the same file system as the data."""
         return self.engine.path / "scratch"
 
     async def snapshot(self, path: str) -> int:
+        """Copy all data to a new SQLite file at ``path``, and return its index."""
         return await self.engine.snapshot(path)
 
     def restoring(self, path: str) -> AbstractAsyncContextManager[Callable[[], Awaitable[int]]]:
+        """Stage the snapshot at ``path`` on all nodes, and provide the function that switches to it."""
         return self.engine.restoring(path)

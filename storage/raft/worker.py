@@ -1,4 +1,4 @@
-"""A thread that runs tasks for the event loop, one after another, mostly operations that wait for a disk."""
+"""A thread that runs blocking tasks for the event loop, one at a time and in order."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ Task = Callable[[], object]
 
 
 class Worker:
-    """The worker of one event loop. An executor would also work, but would double the cost of passing on a task, which
-    every commit does."""
+    """A worker thread for one event loop. An executor would double the cost of the handoff, which every commit pays."""
 
     def __init__(self, name: str) -> None:
         self._tasks: SimpleQueue[tuple[Task, asyncio.Future[object] | None] | None] = SimpleQueue()
@@ -20,40 +19,42 @@ class Worker:
         self._thread = Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
 
-    def do(self, task: Task) -> asyncio.Future[object]:
-        """Run ``task``. The future gets its result or its exception."""
-        done: asyncio.Future[object] = self._loop.create_future()
-        self._tasks.put((task, done))
-        return done
+    def submit(self, task: Task) -> asyncio.Future[object]:
+        """Queue ``task``, and return a future for its result or exception."""
+        future: asyncio.Future[object] = self._loop.create_future()
+        self._tasks.put((task, future))
+        return future
 
-    def begin(self, task: Task) -> None:
-        """Run a task for which nobody waits. Can be called from any thread."""
+    def submit_detached(self, task: Task) -> None:
+        """Queue a task whose result and exception are discarded. Thread-safe."""
         self._tasks.put((task, None))
 
     def stop(self) -> None:
-        """Stop after all queued tasks are done, and wait for that. Must not be called on the event loop."""
+        """Wait for the queued tasks, and stop the thread. Must not be called on the event loop."""
         self._tasks.put(None)
         self._thread.join()
 
     def _run(self) -> None:
+        """Run tasks until ``stop``, and pass their results to the event loop."""
         while (item := self._tasks.get()) is not None:
-            task, done = item
+            task, future = item
             try:
                 result, error = task(), None
-            except BaseException as problem:
-                result, error = None, problem
-            if done is None:
+            except BaseException as raised:
+                result, error = None, raised
+            if future is None:
                 continue
             try:
-                self._loop.call_soon_threadsafe(_finish, done, result, error)
+                self._loop.call_soon_threadsafe(_resolve, future, result, error)
             except RuntimeError:
                 return  # the loop is closed, so nobody waits
 
 
-def _finish(done: asyncio.Future[object], result: object, error: BaseException | None) -> None:
-    if done.cancelled():
+def _resolve(future: asyncio.Future[object], result: object, error: BaseException | None) -> None:
+    """Set the result or exception of ``future``, unless it was cancelled."""
+    if future.cancelled():
         return
     if error is None:
-        done.set_result(result)
+        future.set_result(result)
     else:
-        done.set_exception(error)
+        future.set_exception(error)

@@ -33,7 +33,9 @@ TARGETS = {
     ),
     "raft": Target(
         _files("storage/raft/consensus", "election pysyncobj_adapter replication"),
-        _files("storage/raft/consensus", "test_raft test_election test_replication test_pysyncobj_adapter"),
+        _files(
+            "storage/raft/consensus", "test_raft_paper test_raft test_election test_replication test_pysyncobj_adapter"
+        ),
     ),
     "tokens": Target(
         _files("server/tokens", "entry tokens token_trees accessors"),

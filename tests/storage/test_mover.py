@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Entry
-from caveau.storage.raft.state_machine.base import steps
-from caveau.storage.raft.state_machine.sqlite import SqliteMachine
+from caveau.storage.raft.state_machine.base import to_updates
+from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.sqlite import SqliteStore
 
 
@@ -45,7 +45,7 @@ def begun(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[tupl
 
 
 def test_a_node_stores_while_it_checkpoints(begun: list[tuple[int, int]], tmp_path: Path) -> None:
-    machine = SqliteMachine(tmp_path)
+    machine = SqliteStateMachine(tmp_path)
     machine.open()
     storing = True
 
@@ -56,8 +56,8 @@ def test_a_node_stores_while_it_checkpoints(begun: list[tuple[int, int]], tmp_pa
     beside = Thread(target=checkpoint)
     beside.start()
     for number in range(300):
-        machine.apply(steps([Entry(commands.batch({f"k{number}": b"v"}), machine.index + 1, 1)]))
-        machine.store()
+        machine.apply(to_updates([Entry(commands.encode_batch({f"k{number}": b"v"}), machine.index + 1, 1)]))
+        machine.flush()
     storing = False
     beside.join()
     machine.checkpoint()

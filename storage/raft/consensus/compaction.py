@@ -1,81 +1,96 @@
-"""Log compaction: section 7 of the Raft paper. The state is written to disk, and then entries that no node is likely to
-need are dropped from the log."""
+"""Log compaction (§7 of the Raft paper): checkpoint the state machine, then drop the entries that it contains. Some
+trailing entries stay, so that a follower that was briefly offline does not need a snapshot."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from .raft import Raft
+from ..log.raft_log import RaftLog
+from ..state_machine.base import StateMachine
+from .install_snapshot import SnapshotSender
+from .outputs import DiskTasks
+from .replication import Replication
 
-TAIL = 10_000
-"""Number of entries to keep for nodes that were offline."""
-TAIL_BYTES = 16 << 20
-"""Maximum bytes of these entries. Keeping as much as the size of the state would be useless, because the state can be
-sent instead."""
-_LEAST_BYTES = 256 << 10
-_SMALL = 16 << 20
-"""A state of this size is sent within half a second, so it does not need a long log."""
-_OF_STATE = 4
-"""Above that size, the log may take the n-th part of the additional bytes."""
-_GROWS_BYTES = 1 << 20
-"""The log has to grow by this number of bytes before it is compacted for its size alone, because this needs syncs of
-the state."""
-_ALONE = 32
-"""A node without others keeps fewer entries by this factor."""
-_FULL = 16.0
-"""If ``StateMachine.fill`` is higher than this, commits wait until the state is written."""
-_LATE = 0.25
-"""After this number of seconds, the state is written even if there is little to write. A restarted node gets the rest
-of the log applied as soon as others confirm that it is committed."""
+MAX_TRAILING_ENTRIES = 10_000
+_MAX_TRAILING_BYTES = 16 << 20
+_MIN_TRAILING_BYTES = 256 << 10
+_SMALL_STATE_BYTES = 16 << 20
+"""A snapshot of this size is sent within half a second, so a longer log would gain nothing."""
+_STATE_BYTES_PER_TRAILING_BYTE = 4
+"""For the part of the state machine that exceeds ``_SMALL_STATE_BYTES``."""
+_MIN_GROWTH_BYTES = 1 << 20
+"""How much the log must grow before its size alone triggers a compaction, which costs several fsyncs."""
+_SINGLE_NODE_DIVISOR = 32
+"""A node without peers compacts after this fraction of ``MAX_TRAILING_ENTRIES``."""
+_BACKPRESSURE_BUFFER_FILL = 16.0
+"""Above this ``StateMachine.buffer_fill``, commits wait until the buffer is flushed."""
+_FLUSH_INTERVAL_SECONDS = 0.25
+"""How often a buffer that is not full is flushed. A restarted node can apply the rest of its log only after a leader
+has confirmed that it is committed."""
 
 
 class Compaction:
-    """For one node. ``tail``: like ``TAIL``."""
+    """Decides when one node flushes and checkpoints its state machine, and how much of its log it keeps."""
 
-    def __init__(self, raft: Raft, tail: int) -> None:
-        self._raft = raft
-        self._tail = tail
-        self._busy = False
-        self._stored = 0.0  # when the state was last written to its file
+    def __init__(
+        self,
+        log: RaftLog,
+        state_machine: StateMachine,
+        replication: Replication,
+        snapshot_sender: SnapshotSender,
+        tasks: DiskTasks,
+        clock: Callable[[], float],
+        max_trailing_entries: int,
+    ) -> None:
+        self._log = log
+        self._state_machine = state_machine
+        self._replication = replication
+        self._snapshot_sender = snapshot_sender
+        self._tasks = tasks
+        self._clock = clock
+        self._max_trailing_entries = max_trailing_entries
+        self._in_progress = False
+        self._flushed_at = 0.0
 
-    def begin(self) -> None:
-        """Write the state if it is time, in the background."""
-        raft, log, machine = self._raft, self._raft.log, self._raft.machine
-        if machine.fill > _FULL:
-            raft.work.append(machine.store)
-        if self._busy:
+    def start_if_due(self) -> None:
+        """Start a background checkpoint followed by compaction, or just a flush of the state machine, if one is due. If
+        the write buffer is far too full, the next cycle waits for a flush."""
+        log, state_machine = self._log, self._state_machine
+        buffer_fill = state_machine.buffer_fill
+        if buffer_fill > _BACKPRESSURE_BUFFER_FILL:
+            self._tasks.blocking.append(state_machine.flush)
+        if self._in_progress:
             return
-        tail, size = self._kept()
-        grows = _GROWS_BYTES if raft.replication.followers else size
-        big = len(log) > 2 * tail or log.size > 2 * max(size, grows)
-        if big or machine.due:
-            self._busy = True
-            raft.background(machine.checkpoint, self._compact)
-        elif machine.fill >= 1 or (machine.fill and raft.now() > self._stored + _LATE):
-            self._busy = True
-            raft.background(machine.store, self._was_stored)
+        max_entries, max_bytes = self._trailing_limits()
+        if self._replication.progress:
+            max_bytes = max(max_bytes, _MIN_GROWTH_BYTES)
+        if len(log.entries) > 2 * max_entries or log.size_bytes > 2 * max_bytes or state_machine.checkpoint_due:
+            self._in_progress = True
+            self._tasks.run_in_background(state_machine.checkpoint, self._compact_log)
+        elif buffer_fill >= 1 or (buffer_fill and self._clock() > self._flushed_at + _FLUSH_INTERVAL_SECONDS):
+            self._in_progress = True
+            self._tasks.run_in_background(state_machine.flush, self._on_flushed)
 
-    def _was_stored(self, index: object) -> None:
-        self._busy = False
-        self._stored = self._raft.now()
+    def _on_flushed(self, flushed_index: int) -> None:
+        """Record the completion of a background flush, so that the next one can start."""
+        self._in_progress = False
+        self._flushed_at = self._clock()
 
-    def _compact(self, durable: object) -> None:
-        """The state is on disk up to the entry ``durable``."""
-        assert isinstance(durable, int)
-        self._busy = False
-        raft, log = self._raft, self._raft.log
-        tail, size = self._kept() if raft.replication.followers else (1, 0)  # there are no nodes to send them to
-        kept = 0
-        while kept < min(tail, len(log)) and size >= 0:
-            kept += 1
-            size -= len(log[-kept].command)
-        keep = min(durable, log.last + 1 - kept, raft.transfers.needed())
-        if keep > log.first:
-            log.compact(keep)
+    def _compact_log(self, checkpoint_index: int) -> None:
+        """Drop the entries before a completed checkpoint, except for the trailing entries and those that follow a
+        snapshot that is being sent."""
+        self._in_progress = False
+        log = self._log
+        max_entries, remaining_bytes = self._trailing_limits() if self._replication.progress else (1, 0)
+        trailing = 0
+        while trailing < min(max_entries, len(log.entries)) and remaining_bytes >= 0:
+            trailing += 1
+            remaining_bytes -= len(log.entries[-trailing].command)
+        log.compact(min(checkpoint_index, log.last_index + 1 - trailing, self._snapshot_sender.first_needed_index()))
 
-    def _kept(self) -> tuple[int, int]:
-        """How many entries, and how many bytes of them, a compaction keeps."""
-        if not self._raft.replication.followers:
-            return self._tail // _ALONE + 1, _LEAST_BYTES
-        return self._tail, min(max((self._raft.machine.size - _SMALL) // _OF_STATE, _LEAST_BYTES), TAIL_BYTES)
+    def _trailing_limits(self) -> tuple[int, int]:
+        """Return the target size of the log, in entries and in bytes. Twice as much triggers a compaction."""
+        if not self._replication.progress:
+            return self._max_trailing_entries // _SINGLE_NODE_DIVISOR + 1, _MIN_TRAILING_BYTES
+        proportional = (self._state_machine.size_bytes - _SMALL_STATE_BYTES) // _STATE_BYTES_PER_TRAILING_BYTE
+        return self._max_trailing_entries, min(max(proportional, _MIN_TRAILING_BYTES), _MAX_TRAILING_BYTES)

@@ -1,198 +1,268 @@
-"""Leader election: section 5.2 of the Raft paper.
+"""Leader election (§5.2 of the Raft paper) and the transitions between the roles.
 
-Three things go beyond the paper. They are in the Raft dissertation:
+Three extensions come from the dissertation:
 
-- A node that hears from a leader promises to vote for no other for a short time (section 4.2.3). So a node that was cut
-  off cannot depose the leader, and a leader knows for how long it is the only one.
-- A node first asks the others whether they would vote for it (section 9.6), and starts an election only if a majority
-  would.
-- A leader can ask a voter to take over at once (section 3.10). The promise does not count for that.
+- Leader stickiness (§4.2.3): for a short lease after each AppendEntries, a node votes for no other node. A node that
+  was partitioned cannot depose a healthy leader, and a leader knows for how long no other can be elected.
+- Pre-vote (§9.6): a node increments its term only after a quorum has indicated that it would vote for it.
+- Leadership transfer (§3.10): TimeoutNow starts an election that skips the pre-vote and overrides the lease.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from ..interface import Role
-from ..log.raft_log import Log
-from ..transport.messages import Message
-from .outbox import Outbox
-from .pysyncobj_adapter import Rules
+from ..interface import Role, Server
+from ..log.raft_log import RaftLog
+from ..transport.messages import (
+    PreVote,
+    PreVoteResponse,
+    RequestVote,
+    RequestVoteResponse,
+    StaleTermResponse,
+    TimeoutNow,
+)
+from .outputs import Outbox
+from .pysyncobj_adapter import PySyncObjAdapter
 from .timeouts import Timeouts
 
 
-class Diverged(Exception):
+class LogDiverged(Exception):
     """The leader's log contradicts entries that are committed here, or this node has lost entries that it had
-    confirmed. It can no longer be trusted."""
+    acknowledged. The node must stop."""
 
 
 class Election:
-    """What one node knows about who leads, and its part in elections."""
+    """One node's role, its knowledge of the leader, and its part in elections."""
 
     def __init__(
         self,
-        node: str,
-        log: Log,
-        rules: Rules,
+        node_id: str,
+        log: RaftLog,
+        adapter: PySyncObjAdapter,
         outbox: Outbox,
         timeouts: Timeouts,
         clock: Callable[[], float],
-        chance: Callable[[], float],
+        random: Callable[[], float],
+        on_elected: Callable[[], None],
     ) -> None:
-        self._node = node
+        self._node_id = node_id
         self._log = log
-        self._rules = rules
+        self._adapter = adapter
         self._outbox = outbox
         self._timeouts = timeouts
         self._clock = clock
-        self._chance = chance
+        self._random = random
+        self._on_elected = on_elected
         self.leader_id: str | None = None
-        self.voters: list[str] = []
-        """The voters except this node."""
+        self.other_voters: list[str] = []
         self.deadline = 0.0
-        """When to start an election."""
-        self.promised = clock() + timeouts.lease
-        """Until then, this node votes for no other than its leader. It may have promised this before a restart."""
-        self.heard: dict[str, float] = {}
-        """When each of the nodes that have led sent its last append."""
-        self._asking = 0  # the term for which it is asking who would vote for it
-        self._asked = 0.0  # when
-        self._would: set[str] = set()
-        self._approved = False  # a majority would vote for it
+        """When the election timeout elapses."""
+        self.leader_lease_expiry = clock() + timeouts.lease
+        """Until then, this node rejects candidates. The lease is not persisted, so a node that has just started assumes
+        that it granted one immediately before."""
+        self.last_leader_contact: dict[str, float] = {}
+        """When each current or former leader was last heard from."""
+        self._pre_vote_term = 0  # 0: this node is not a pre-candidate
+        self._pre_vote_started_at = 0.0
+        self._pre_votes: set[str] = set()
+        self._won_pre_vote = False
         self._votes: set[str] = set()
-        self._told = False  # the leader has asked this node to take over
-        self.postpone()
-
-    # The timeout
-
-    def tick(self, *, connected: bool) -> None:
-        """Start an election if the leader has been silent for too long. This node must not lead. ``connected``: whether
-        any other node can be reached."""
-        if self._clock() > self.deadline:
-            if not (self._told or self._approved or (self.votes and not self.voters)):
-                self._ask()
-            elif connected or not self.voters:
-                self.postpone()
-                self._votes.clear()
-                self._rules.elect()
-        self._told = self._approved = False  # for a later election, the reasons may no longer hold
-
-    def _ask(self) -> None:
-        self.postpone()
-        self.leader_id = None
-        if self.votes:
-            self._asking, self._asked = self._rules.term + 1, self._clock()
-            self._would.clear()
-            for node in self.voters:
-                self._outbox.send(node, {"type": "ask_vote", "term": self._asking, **self._end()})
-
-    def postpone(self) -> None:
-        """Wait for a leader again, for a random time so that rarely two nodes start an election at once."""
-        self.deadline = self._clock() + self._timeouts.election + self._chance() * self._timeouts.spread
-
-    def lost_leader(self) -> None:
-        """The connection to the leader broke. Wait only as long as other nodes are bound to that leader."""
-        self.deadline = min(self.deadline, self.promised + self._chance() * self._timeouts.spread / 2)
+        self._received_timeout_now = False
+        self.reset_timer()
 
     @property
-    def votes(self) -> bool:
-        """Whether this node is a voter."""
-        own = self._log.members.find(self._node)
-        return own is not None and own.voter
+    def term(self) -> int:
+        return self._adapter.term
 
-    def _end(self) -> dict[str, int]:
-        return {"last_log_index": self._log.last, "last_log_term": self._log[-1].term}
+    @property
+    def is_leader(self) -> bool:
+        return self._adapter.role is Role.LEADER
+
+    @property
+    def leader(self) -> Server | None:
+        """The last known leader. Its address is empty if it is not in this node's configuration yet."""
+        leader_id = self.leader_id
+        return None if leader_id is None else self._log.configuration.find(leader_id) or Server(leader_id, "")
+
+    @property
+    def is_voter(self) -> bool:
+        """Whether the latest configuration lists this node as a voter."""
+        server = self._log.configuration.find(self._node_id)
+        return server is not None and server.voter
+
+    @property
+    def is_sole_voter(self) -> bool:
+        return self.is_voter and not self.other_voters
+
+    def is_quorum(self, other_voter_count: int) -> bool:
+        """Return whether this node and that many other voters are a majority of the voters."""
+        return 2 * (other_voter_count + 1) > len(self.other_voters) + 1
+
+    # State transitions (figure 4 of the paper, with the pre-vote)
+
+    def become_follower(self, term: int, leader_id: str | None = None) -> None:
+        """Become or remain a follower in ``term``, the current or a later one. Pass ``leader_id`` when a message from
+        the leader has just arrived, which also resets the election timer."""
+        is_new_term = term > self._adapter.term
+        if is_new_term or self._adapter.role is not Role.FOLLOWER:
+            self._adapter.become_follower(term)
+        if is_new_term:
+            self._received_timeout_now = False
+        self.leader_id = leader_id
+        if leader_id is not None:
+            self.last_leader_contact[leader_id] = self._clock()
+            if not self._received_timeout_now:  # the old leader's heartbeats must not delay a leadership transfer
+                self.reset_timer()
+
+    def become_pre_candidate(self) -> None:
+        """Forget the leader, reset the election timer, and send PreVote to the other voters. The term and the reported
+        role do not change. A learner sends nothing."""
+        self.reset_timer()
+        self.leader_id = None
+        if not self.is_voter:
+            return
+        self._pre_vote_term, self._pre_vote_started_at = self.term + 1, self._clock()
+        self._pre_votes.clear()
+        request = PreVote(self._pre_vote_term, self._log.last_index, self._log.last_term)
+        for voter in self.other_voters:
+            self._outbox.send_after_sync(voter, request)
+
+    def become_candidate(self) -> None:
+        """Start an election (§5.2): increment the term, vote for this node, reset the election timer, and send
+        RequestVote to the other voters. A sole voter wins immediately."""
+        self.reset_timer()
+        self.leader_id = None
+        self._votes.clear()
+        for voter, request in self._adapter.start_election(leadership_transfer=self._received_timeout_now):
+            self._outbox.send_after_sync(voter, request)
+        if self.is_leader:
+            self.become_leader()
+
+    def become_leader(self) -> None:
+        """Take over as the leader and start replication, after PySyncObj has counted a quorum of votes and appended the
+        term's no-op entry (§8)."""
+        self.leader_id = self._node_id
+        self._on_elected()
+
+    # The election timer
+
+    def tick(self, *, has_connections: bool) -> None:
+        """Start a pre-vote if the election timeout has elapsed, or the election itself after a successful pre-vote or a
+        TimeoutNow. Must not be called on a leader."""
+        if self._clock() > self.deadline:
+            if not (self._received_timeout_now or self._won_pre_vote or self.is_sole_voter):
+                self.become_pre_candidate()
+            elif has_connections or not self.other_voters:
+                self.become_candidate()
+        # Both permit one election, now. By the next timeout, the cluster may have a healthy leader again.
+        self._received_timeout_now = self._won_pre_vote = False
+
+    def reset_timer(self) -> None:
+        """Restart the election timeout, with random jitter so that split votes are rare (§5.2)."""
+        self.deadline = self._clock() + self._timeouts.election + self._random() * self._timeouts.jitter
+
+    def on_leader_disconnected(self) -> None:
+        """Shorten the election timeout to just after the leader's lease expires, when other nodes can vote again."""
+        self.deadline = min(self.deadline, self.leader_lease_expiry + self._random() * self._timeouts.jitter / 2)
+
+    # The leader's lease
+
+    def extend_leader_lease(self, seconds: float) -> None:
+        """Reject candidates for at least ``seconds`` from now, except in a leadership transfer."""
+        self.leader_lease_expiry = max(self.leader_lease_expiry, self._clock() + seconds)
+
+    @property
+    def _in_lease(self) -> bool:
+        """Whether this node must reject candidates, because it leads or has recently heard from the leader."""
+        return self.is_leader or self._clock() < self.leader_lease_expiry
+
+    # Terms
+
+    def accept_leader(self, sender: str, term: int) -> bool:
+        """Check the term of a leader's request. Rejects a stale term and returns False; otherwise cancels any pre-vote
+        and returns True. Raises LogDiverged if this node leads in the same term."""
+        own_term = self._adapter.term
+        if term < own_term:
+            self._reject_stale_term(sender)
+            return False
+        if term == own_term and self.is_leader:
+            raise LogDiverged(f"{sender} leads in term {term}, as this node does")
+        self._pre_vote_term, self._won_pre_vote = 0, False
+        return True
+
+    def _reject_stale_term(self, sender: str) -> None:
+        """Respond to a request from an earlier term with the current term (§5.1)."""
+        self._outbox.send_after_sync(sender, StaleTermResponse(self.term))
+
+    def handle_stale_term_response(self, sender: str, response: StaleTermResponse) -> None:
+        """Become a follower if the responder's term is later than this node's (§5.1)."""
+        if response.term > self.term:
+            self.become_follower(response.term)
 
     # RequestVote
 
-    def request_vote(self, node: str, message: Message) -> None:
-        if message["term"] < self._rules.term:
-            self._refuse(node)
-        elif message["transfer"] or not self._bound:
-            self._pass_on(node, message)
-
-    def response_vote(self, node: str, message: Message) -> None:
-        """Each voter's vote counts once."""
-        wanted = message["term"] == self._rules.term and self._rules.role is Role.CANDIDATE
-        if wanted and node in self.voters and node not in self._votes:
-            self._votes.add(node)
-            self._pass_on(node, message)
-
-    def complete(self, message: Message) -> None:
-        """Add to a message of PySyncObj what it does not know."""
-        if message["type"] == "request_vote":
-            message["transfer"] = self._told
-        else:
-            self.postpone()  # this node has voted
-
-    def _pass_on(self, node: str, message: Message) -> None:
-        term = self._rules.term
-        self._rules.receive(node, message)
-        if self._rules.term > term:
-            self.leader_id, self._told = None, False
-
-    def _refuse(self, node: str) -> None:
-        self._outbox.send(node, {"type": "newer_term", "term": self._rules.term})
-
-    def newer_term(self, node: str, message: Message) -> None:
-        """Another node is in a later term, so this node must not stay in an earlier one."""
-        if message["term"] > self._rules.term:
-            self._rules.observe_term(message["term"])
-            self.leader_id, self._told = None, False
-
-    # A leader
-
-    def accepts(self, leader: str, term: int) -> bool:
-        """Whether ``leader`` can lead in ``term``. If not, it is informed. Raises Diverged."""
-        if term < self._rules.term:
-            self._refuse(leader)
-            return False
-        if self._rules.role is Role.LEADER and term == self._rules.term:
-            raise Diverged(f"{leader} leads in term {term}, as this node does")
-        self._asking, self._approved = 0, False
-        return True
-
-    def follow(self, leader: str, append: Message) -> None:
-        """Follow ``leader``, which has sent ``append``."""
-        self._pass_on(leader, append)
-        self.leader_id, self.heard[leader] = leader, self._clock()
-        if not self._told:
-            self.postpone()
-
-    def promise(self, seconds: float) -> None:
-        """Vote for no other than the leader for this time."""
-        self.promised = max(self.promised, self._clock() + seconds)
-
-    # Beyond the paper: asking first, and taking over
-
-    @property
-    def _bound(self) -> bool:
-        return self._rules.role is Role.LEADER or self._clock() < self.promised
-
-    def ask_vote(self, node: str, message: Message) -> None:
-        if message["term"] <= self._rules.term:
-            self._refuse(node)
+    def handle_request_vote(self, candidate: str, request: RequestVote) -> None:
+        """Handle RequestVote (§5.2, §5.4.1): adopt a later term, and grant the vote if it is still free and the
+        candidate's log is up-to-date. During the leader's lease, only a leadership transfer is considered."""
+        if request.term < self.term:
+            self._reject_stale_term(candidate)
             return
-        own, other = (self._log[-1].term, self._log.last), (message["last_log_term"], message["last_log_index"])
-        granted = other >= own and not (self._bound or self._approved)
-        if granted and self._asking == message["term"] and self._clock() < self._asked + self._timeouts.election / 2:
-            # Both would become candidates and split the votes, so one yields. But the other may get no votes at all.
-            granted = (other, node) > (own, self._node)
+        if self._in_lease and not request.leadership_transfer:
+            # Do not even adopt the term (dissertation §4.2.3). The leader serves reads without a round of heartbeats
+            # because a quorum has granted it a lease, so a vote now could elect a second leader and make them stale.
+            # A leader gives up its lease before it sends TimeoutNow, which makes the exception safe.
+            return
+        if request.term > self.term:
+            self.become_follower(request.term)
+        if self._adapter.request_vote(candidate, request):
+            self.reset_timer()
+            self._outbox.send_after_sync(candidate, RequestVoteResponse(request.term))
+
+    def handle_request_vote_response(self, voter: str, response: RequestVoteResponse) -> None:
+        """Count a vote for the current election, once for each voter, and become the leader with a quorum."""
+        is_current = response.term == self.term and self._adapter.role is Role.CANDIDATE
+        if is_current and voter in self.other_voters and voter not in self._votes:
+            self._votes.add(voter)
+            self._adapter.count_vote(voter)
+            if self.is_leader:
+                self.become_leader()
+
+    # PreVote and TimeoutNow
+
+    def handle_pre_vote(self, sender: str, request: PreVote) -> None:
+        """Respond whether this node would vote for ``sender`` (dissertation §9.6), without changing its term or vote.
+        Of two simultaneous pre-candidates, only one grants the other's request."""
+        if request.term <= self.term:
+            self._reject_stale_term(sender)
+            return
+        own_log = self._log.last_term, self._log.last_index
+        sender_log = request.last_log_term, request.last_log_index
+        granted = sender_log >= own_log and not (self._in_lease or self._won_pre_vote)
+        started_recently = self._clock() < self._pre_vote_started_at + self._timeouts.election / 2
+        if granted and self._pre_vote_term == request.term and started_recently:
+            # Both nodes are pre-candidates for the same term. If each granted the other's request, both would become
+            # candidates and split the vote, which costs a whole election timeout. So the node with the older log, or
+            # else the lower ID, withdraws. The tie-break applies only to a recent pre-vote: a node that has not won its
+            # own by then may be unable to reach a quorum, and must not block a node that can.
+            granted = (sender_log, sender) > (own_log, self._node_id)
             if granted:
-                self._asking = 0
-                self.postpone()
-        self._outbox.send(node, {"type": "would_vote", "term": message["term"], "granted": granted})
+                self._pre_vote_term = 0
+                self.reset_timer()
+        self._outbox.send_after_sync(sender, PreVoteResponse(request.term, granted))
 
-    def would_vote(self, node: str, message: Message) -> None:
-        late = self._asking <= self._rules.term  # it has voted for another in that term, or leads
-        if message["term"] != self._asking or not message["granted"] or node not in self.voters or late:
+    def handle_pre_vote_response(self, voter: str, response: PreVoteResponse) -> None:
+        """Count a granted pre-vote. With a quorum, the next ``tick`` starts the election."""
+        # If this node has reached the term in the meantime, it has voted for another node in it, or leads.
+        is_current = response.term == self._pre_vote_term > self.term
+        if not (is_current and response.granted and voter in self.other_voters):
             return
-        self._would.add(node)
-        if 2 * (len(self._would) + 1) > len(self.voters) + 1:
-            self._asking = 0
-            self._approved = True
-            self.deadline = 0.0
+        self._pre_votes.add(voter)
+        if self.is_quorum(len(self._pre_votes)):
+            self._pre_vote_term, self._won_pre_vote, self.deadline = 0, True, 0.0
 
-    def timeout_now(self, node: str, message: Message) -> None:
-        if self.votes and message["term"] >= self._rules.term and node == self.leader_id:
-            self._told, self.deadline = True, 0.0
+    def handle_timeout_now(self, sender: str, request: TimeoutNow) -> None:
+        """Make the next ``tick`` start an election without a pre-vote, if the current leader has asked this voter to
+        take over (dissertation §3.10)."""
+        if self.is_voter and request.term >= self.term and sender == self.leader_id:
+            self._received_timeout_now, self.deadline = True, 0.0

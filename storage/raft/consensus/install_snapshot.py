@@ -1,192 +1,288 @@
-"""Transfers of complete states: from a leader to nodes that lag behind, and on such a node, installing the state."""
+"""InstallSnapshot (Raft §7): the leader sends its state machine to a follower that needs compacted entries.
+
+The leader sends one chunk at a time and waits for the response, so a slow follower slows down only its own transfer.
+The follower syncs the chunks to a separate file, which replaces its state machine only when it is complete and its
+SHA-256 matches. An aborted transfer changes nothing, and restarts from the beginning.
+"""
 
 from __future__ import annotations
 
+import hashlib
 import logging
 from collections.abc import Callable
+from dataclasses import field
 from functools import partial
-from typing import TYPE_CHECKING, Any
 
+from ....framework.records import dataclass
 from ..log import commands
-from ..state_machine.snapshot import RESEND, Receiving, Sending, Source
-from ..transport.messages import Message
-from .pysyncobj_adapter import heartbeat
-
-if TYPE_CHECKING:
-    from .raft import Raft
+from ..log.raft_log import RaftLog
+from ..state_machine.base import SnapshotSink, SnapshotSource, StateMachine
+from ..transport.messages import InstallSnapshot, InstallSnapshotResponse
+from .election import Election
+from .outputs import DiskTasks, Outbox
+from .pysyncobj_adapter import PySyncObjAdapter
+from .replication import Replication
 
 _log = logging.getLogger(__name__)
 
-_RETAINED = 128 << 20
-"""While a state is being sent to a node, the log is kept for it up to this number of bytes. If the log gets longer, the
-node will need another state."""
+_CHUNK_BYTES = 1 << 20
+_RESEND_INTERVAL_SECONDS = 5.0
+_MAX_RETAINED_LOG_BYTES = 128 << 20
+"""During a transfer, compaction keeps the entries after the snapshot until the log reaches this size. Beyond it, the
+follower will need another snapshot."""
 
 
-class Transfers:
-    """The transfers of one node, in both directions."""
+@dataclass(slots=True)
+class _OutgoingSnapshot:
+    """The leader's state of a transfer to one follower."""
 
-    def __init__(self, raft: Raft) -> None:
-        self._raft = raft
-        self._count = 0
-        self._making = ""  # the node for which the state is being copied
-        self._sending: dict[str, Sending] = {}
-        self._receiving: Receiving | None = None
-        self._part: tuple[str, Message] | None = None  # the part that is being written
-        self._failed: OSError | None = None
+    source: SnapshotSource
+    term: int
+    transfer_id: int
+    offset: int = 0  # of the chunk that the follower needs next
+    sent_at: float = 0.0
+    reading: bool = False  # a thread is reading that chunk
+    digest: hashlib._Hash = field(default_factory=hashlib.sha256)
+    hashed_bytes: int = 0
 
-    # On the leader
+    def read_chunk(self) -> InstallSnapshot:
+        """Read the chunk at ``offset`` from the disk, update the hash, and build the request. Runs on a thread."""
+        source = self.source
+        data = source.read(self.offset, _CHUNK_BYTES)
+        if self.offset == self.hashed_bytes:  # a chunk that is resent is not hashed again
+            self.digest.update(data)
+            self.hashed_bytes += len(data)
+        is_last = self.offset + len(data) == source.size_bytes
+        return InstallSnapshot(
+            term=self.term,
+            transfer_id=self.transfer_id,
+            last_included_index=source.index,
+            last_included_term=source.term,
+            configuration=commands.encode_configuration(source.configuration),
+            configuration_index=source.configuration.index,
+            size=source.size_bytes,
+            offset=self.offset,
+            data=data,
+            sha256=self.digest.digest() if is_last else b"",
+        )
 
-    def begin(self) -> None:
-        """Send states to nodes that lag behind. While a state is being staged, they have to wait, because copies do not
-        include it."""
-        replication = self._raft.replication
-        lagging = sorted(node for node, follower in replication.followers.items() if follower.lagging)
-        for node in [node for node in self._sending if node not in lagging]:
-            self.gone(node)
-        for node in lagging:
-            sending = self._sending.get(node)
-            if sending is not None:
-                if not sending.reading and self._raft.now() > sending.sent + RESEND:
-                    self._send(node, sending)
-            elif not self._making and node in replication.connected and not self._raft.machine.staging:
-                self._making = node
-                self._raft.copying(self._raft.machine.source, self._made)
 
-    def _made(self, source: object) -> None:
-        node, self._making = self._making, ""
-        if source is None:
+class SnapshotSender:
+    """The leader's side of InstallSnapshot."""
+
+    def __init__(
+        self,
+        log: RaftLog,
+        state_machine: StateMachine,
+        election: Election,
+        replication: Replication,
+        outbox: Outbox,
+        tasks: DiskTasks,
+        clock: Callable[[], float],
+    ) -> None:
+        self._log = log
+        self._state_machine = state_machine
+        self._election = election
+        self._replication = replication
+        self._outbox = outbox
+        self._tasks = tasks
+        self._clock = clock
+        self._last_transfer_id = 0
+        self._creating_for = ""  # the follower for which a snapshot is being created
+        self._transfers: dict[str, _OutgoingSnapshot] = {}
+
+    def advance(self) -> None:
+        """Start a transfer for each follower that needs a snapshot, resend overdue chunks, and end the transfers that
+        are no longer needed. No transfer starts during a restore, because snapshots do not include staged data."""
+        replication = self._replication
+        lagging = sorted(peer for peer, progress in replication.progress.items() if progress.needs_snapshot)
+        for peer in [peer for peer in self._transfers if peer not in lagging]:
+            self.end_transfer(peer)
+        for peer in lagging:
+            transfer = self._transfers.get(peer)
+            if transfer is not None:
+                if self._clock() > transfer.sent_at + _RESEND_INTERVAL_SECONDS:
+                    self._send_chunk(peer, transfer)
+            elif not self._creating_for and peer in replication.connected and not self._state_machine.staging_index:
+                self._creating_for = peer
+                self._tasks.run_copy(self._state_machine.create_snapshot, self._on_snapshot_created)
+
+    def _on_snapshot_created(self, source: SnapshotSource) -> None:
+        """Start to send a new snapshot, or discard it if it has become unusable or unnecessary in the meantime."""
+        peer, self._creating_for = self._creating_for, ""
+        # If a restore began before the copy was taken, the follower would skip the entries with its first chunks.
+        misses_staged_data = 0 < self._state_machine.staging_index <= source.index
+        progress = self._replication.progress.get(peer)
+        is_needed = self._election.is_leader and progress is not None and progress.needs_snapshot
+        if misses_staged_data or not is_needed or peer not in self._replication.connected:
+            self._close_source(source)
             return
-        made: Source = source  # type: ignore[assignment]
-        staging = self._raft.machine.staging
-        late = 0 < staging <= made.index
-        follower = self._raft.replication.followers.get(node)
-        waits = self._raft.is_leader and follower is not None and follower.lagging
-        if late or not waits or node not in self._raft.replication.connected:
-            self._close(made)
-            return
-        self._count += 1
-        sending = self._sending[node] = Sending(made, self._raft.term, self._count)
-        self._send(node, sending)
+        self._last_transfer_id += 1
+        transfer = self._transfers[peer] = _OutgoingSnapshot(source, self._election.term, self._last_transfer_id)
+        self._send_chunk(peer, transfer)
 
-    def _send(self, node: str, sending: Sending) -> None:
-        if sending.reading:
-            return
-        sending.reading = True
-        members = commands.configuration(sending.source.members)
-        self._raft.background(partial(sending.part, members), partial(self._read, node, sending))
+    def _send_chunk(self, peer: str, transfer: _OutgoingSnapshot) -> None:
+        """Read the next chunk in the background and then send it, unless a read is already in progress."""
+        if not transfer.reading:
+            transfer.reading = True
+            self._tasks.run_in_background(transfer.read_chunk, partial(self._on_chunk_read, peer, transfer))
 
-    def _read(self, node: str, sending: Sending, message: Any) -> None:
-        sending.reading = False
-        if self._sending.get(node) is sending:
-            sending.sent = self._raft.now()
-            self._raft.outbox.deliver(node, message)
+    def _on_chunk_read(self, peer: str, transfer: _OutgoingSnapshot, request: InstallSnapshot) -> None:
+        """Send the chunk, or close the snapshot if its transfer has ended during the read."""
+        transfer.reading = False
+        if self._transfers.get(peer) is transfer:
+            transfer.sent_at = self._clock()
+            self._outbox.send_now(peer, request)
         else:
-            self._close(sending.source)
+            self._close_source(transfer.source)
 
-    def needed(self) -> int:
-        """The first entry that the log must keep."""
-        if not self._sending or self._raft.log.size > _RETAINED:
-            return self._raft.log.last
-        return min(sending.source.index for sending in self._sending.values())
-
-    def gone(self, node: str) -> None:
-        """End the transfer to a node. The next one starts from the beginning."""
-        sending = self._sending.pop(node, None)
-        if sending is not None and not sending.reading:
-            self._close(sending.source)
-
-    def stop(self) -> None:
-        """This node no longer leads: end all transfers."""
-        for node in list(self._sending):
-            self.gone(node)
-
-    def _close(self, source: Source) -> None:
-        self._raft.copying(source.close, lambda _: None)
-
-    # Messages
-
-    def answered(self, node: str, message: Message) -> None:
-        sending, follower = self._sending.get(node), self._raft.replication.followers.get(node)
-        if sending is None or follower is None or message["term"] != self._raft.term:
+    def handle_install_snapshot_response(self, peer: str, response: InstallSnapshotResponse) -> None:
+        """Send the chunk that the follower requests, or resume log replication after the snapshot if it needs no more.
+        Ignores responses from other terms and transfers."""
+        transfer, progress = self._transfers.get(peer), self._replication.progress.get(peer)
+        if transfer is None or progress is None:
             return
-        if message["number"] != sending.number:
+        if response.term != self._election.term or response.transfer_id != transfer.transfer_id:
             return
-        if message["offset"] < sending.source.size:
-            sending.offset = message["offset"]
-            self._send(node, sending)
+        if response.next_offset < transfer.source.size_bytes:
+            transfer.offset = response.next_offset
+            self._send_chunk(peer, transfer)
             return
-        self._raft.replication.has(node, sending.source.index)
-        follower.lagging = False
-        self.gone(node)
+        self._replication.record_match(peer, transfer.source.index)
+        progress.needs_snapshot = False
+        self.end_transfer(peer)
 
-    def install(self, node: str, message: Message) -> None:
-        """A part of a state that the leader sends (``InstallSnapshot`` in the paper)."""
-        election, log = self._raft.election, self._raft.log
-        if not election.accepts(node, message["term"]):
+    def first_needed_index(self) -> int:
+        """Return the first entry that compaction must keep, so that followers can continue after their snapshots."""
+        if not self._transfers or self._log.size_bytes > _MAX_RETAINED_LOG_BYTES:
+            return self._log.last_index
+        return min(transfer.source.index for transfer in self._transfers.values())
+
+    def end_transfer(self, peer: str) -> None:
+        """End the transfer to ``peer``, if there is one, and release its snapshot."""
+        transfer = self._transfers.pop(peer, None)
+        if transfer is not None and not transfer.reading:
+            self._close_source(transfer.source)
+
+    def end_all_transfers(self) -> None:
+        for peer in list(self._transfers):
+            self.end_transfer(peer)
+
+    def _close_source(self, source: SnapshotSource) -> None:
+        """Close a snapshot in the background, which deletes its file."""
+        self._tasks.run_copy(source.close, lambda _: None)
+
+
+@dataclass(slots=True)
+class _IncomingSnapshot:
+    """A follower's state of a transfer."""
+
+    key: tuple[str, int, int]  # leader, term and transfer ID
+    sink: SnapshotSink
+    next_offset: int = 0
+    digest: hashlib._Hash = field(default_factory=hashlib.sha256)
+
+
+class SnapshotReceiver:
+    """A follower's side of InstallSnapshot."""
+
+    def __init__(
+        self,
+        log: RaftLog,
+        state_machine: StateMachine,
+        adapter: PySyncObjAdapter,
+        election: Election,
+        replication: Replication,
+        outbox: Outbox,
+        tasks: DiskTasks,
+    ) -> None:
+        self._log = log
+        self._state_machine = state_machine
+        self._adapter = adapter
+        self._election = election
+        self._replication = replication
+        self._outbox = outbox
+        self._tasks = tasks
+        self._transfer: _IncomingSnapshot | None = None
+        self._writing: tuple[str, InstallSnapshot] | None = None  # the leader and the chunk of the current cycle
+        self._write_error: OSError | None = None
+
+    def handle_install_snapshot(self, leader: str, request: InstallSnapshot) -> None:
+        """Handle InstallSnapshot (figure 13): schedule the write of the expected chunk, or respond with the offset that
+        is needed instead. A snapshot whose last entry this node already has is acknowledged without being received."""
+        if not self._election.accept_leader(leader, request.term):
             return
-        election.follow(node, heartbeat(message["term"]))
-        index = message["index"]
-        if index <= self._raft.replication.commit or log.term(index) == message["last_term"]:
-            election.follow(node, heartbeat(message["term"], index))
-            self._forget()
-            self._acknowledge(node, message, message["size"])
+        self._election.become_follower(request.term, leader)
+        index = request.last_included_index
+        if index <= self._replication.commit_index or self._log.term_at(index) == request.last_included_term:
+            # By the Log Matching Property, the log equals the leader's up to that entry, and a snapshot contains only
+            # committed entries. Installing it could only move the state machine backwards or drop later entries.
+            self._adapter.learn_commit_index(request.term, index)
+            self._discard_transfer()
+            self._respond(leader, request, request.size)
             return
-        if self._part is not None:
-            return  # only one at a time; this part will be sent again
-        if self._receiving is None or not self._receiving.is_of(node, message):
-            self._forget()
-            if message["offset"]:
-                self._acknowledge(node, message, 0)
+        if self._writing is not None:
+            return  # one chunk per cycle; the leader will resend this one
+        key = leader, request.term, request.transfer_id
+        if self._transfer is None or self._transfer.key != key:
+            self._discard_transfer()
+            if request.offset:
+                self._respond(leader, request, 0)
                 return
-            self._receiving = Receiving(node, message, self._raft.machine.sink())
-        receiving = self._receiving
-        write = receiving.take(message)
-        if write is None:
-            self._acknowledge(node, message, receiving.offset)
+            self._transfer = _IncomingSnapshot(key, self._state_machine.receive_snapshot())
+        transfer = self._transfer
+        if request.offset != transfer.next_offset or request.offset + len(request.data) > request.size:
+            self._respond(leader, request, transfer.next_offset)
             return
-        self._part = node, message
-        self._raft.work.append(lambda: self._work(write))
+        transfer.digest.update(request.data)
+        transfer.next_offset += len(request.data)
+        self._writing = leader, request
+        self._tasks.blocking.append(partial(self._write_chunk, request))
 
-    def _work(self, write: Callable[[], None]) -> None:
-        """Runs on a thread."""
-        assert self._part is not None
-        assert self._receiving is not None
-        message, receiving = self._part[1], self._receiving
+    def _write_chunk(self, request: InstallSnapshot) -> None:
+        """Write a chunk, and install the snapshot if it is complete and its hash matches. Runs on a thread, and leaves
+        an OSError for ``finish_chunk``."""
+        transfer = self._transfer
+        assert transfer is not None
         try:
-            write()
-            if receiving.whole(message) and receiving.right(message):
-                members = commands.members(message["members"], message["members_index"])
-                receiving.sink.install(message["index"], message["last_term"], members)
+            transfer.sink.write(request.data)
+            if transfer.next_offset == request.size and transfer.digest.digest() == request.sha256:
+                configuration = commands.decode_configuration(request.configuration, request.configuration_index)
+                transfer.sink.install(request.last_included_index, request.last_included_term, configuration)
         except OSError as error:
-            self._failed = error
+            self._write_error = error
 
-    def settle(self) -> None:
-        """Called when the work on the thread is done."""
-        part, self._part = self._part, None
-        if part is None:
-            return
-        assert self._receiving is not None
-        node, message = part
-        failed, self._failed = self._failed, None
-        if failed is not None:
-            _log.error("a state that node %s sends cannot be stored: %s", node, failed)
-            self._forget()
-        elif not self._receiving.whole(message):
-            self._acknowledge(node, message, self._receiving.offset)
-        elif not self._receiving.right(message):
-            _log.error("a state that node %s has sent is not what it should be: it is to send it again", node)
-            self._forget()
-            self._acknowledge(node, message, 0)
+    def finish_chunk(self) -> InstallSnapshot | None:
+        """Respond to the chunk that this cycle has written, if any. Returns its request if it has completed the
+        snapshot, which is then installed. A write error or a wrong hash discards the transfer."""
+        if self._writing is None:
+            return None
+        (leader, request), self._writing = self._writing, None
+        error, self._write_error = self._write_error, None
+        transfer = self._transfer
+        assert transfer is not None
+        if error is not None:
+            _log.error("a state that node %s sends cannot be stored: %s", leader, error)
+            self._discard_transfer()
+        elif transfer.next_offset != request.size:
+            self._respond(leader, request, transfer.next_offset)
+        elif transfer.digest.digest() != request.sha256:
+            _log.error("a state that node %s has sent is not what it should be: it is to send it again", leader)
+            self._discard_transfer()
+            self._respond(leader, request, 0)
         else:
-            self._receiving = None
-            self._raft.installed(message["index"], message["last_term"])
-            self._acknowledge(node, message, message["size"])
+            self._transfer = None
+            self._respond(leader, request, request.size)
+            return request
+        return None
 
-    def _acknowledge(self, node: str, message: Message, offset: int) -> None:
-        ack = {"type": "snapshot_ack", "term": self._raft.term, "number": message["number"], "offset": offset}
-        self._raft.outbox.send(node, ack)
+    def _respond(self, leader: str, request: InstallSnapshot, next_offset: int) -> None:
+        """Queue the response to ``request``, to be sent when the log is durable."""
+        response = InstallSnapshotResponse(self._election.term, request.transfer_id, next_offset)
+        self._outbox.send_after_sync(leader, response)
 
-    def _forget(self) -> None:
-        receiving, self._receiving = self._receiving, None
-        if receiving is not None:
-            self._raft.work.append(receiving.sink.close)
+    def _discard_transfer(self) -> None:
+        """Abandon a partly received snapshot, and close its file on a thread."""
+        transfer, self._transfer = self._transfer, None
+        if transfer is not None:
+            self._tasks.blocking.append(transfer.sink.close)

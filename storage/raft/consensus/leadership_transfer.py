@@ -1,67 +1,87 @@
-"""Hands the leadership to another node, so that the cluster does not have to detect a failure first."""
+"""Leadership transfer (dissertation §3.10): the leader makes another voter take over, without an election timeout."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from ..interface import MembershipRefused
+from ..log.raft_log import RaftLog
+from ..transport.messages import TimeoutNow
+from .election import Election
+from .outputs import Outbox
+from .replication import Replication
+from .timeouts import Timeouts
 
-if TYPE_CHECKING:
-    from .raft import Raft
-
-Done = Callable[[Exception | None], None]
+TransferCallback = Callable[[Exception | None], None]
+"""Called with None when this node has stopped leading, or with the reason why the transfer failed."""
 
 
-class Handover:
-    """During a handover, new proposals wait, because the other node must have all entries before it is told to take
-    over."""
+class LeadershipTransfer:
+    """The leader's side of a transfer. Proposals wait meanwhile, so that the target can catch up."""
 
-    def __init__(self, raft: Raft) -> None:
-        self._raft = raft
-        self._to = ""
-        self._until = 0.0
-        self._told = False
-        self._done: Done | None = None
+    def __init__(
+        self,
+        log: RaftLog,
+        election: Election,
+        replication: Replication,
+        outbox: Outbox,
+        timeouts: Timeouts,
+        clock: Callable[[], float],
+    ) -> None:
+        self._log = log
+        self._election = election
+        self._replication = replication
+        self._outbox = outbox
+        self._timeouts = timeouts
+        self._clock = clock
+        self._target = ""
+        self._deadline = 0.0
+        self._sent_timeout_now = False
+        self._callback: TransferCallback | None = None  # set while a transfer is in progress
 
-    def begin(self, node: str | None, done: Done) -> None:
-        """``node``: None selects the voter with the most entries. ``done``: called with None when this node no longer
-        leads."""
-        raft, replication = self._raft, self._raft.replication
-        there = [voter for voter in raft.election.voters if voter in replication.connected]
-        if not raft.is_leader or self._done is not None:
-            done(MembershipRefused("this node does not lead, or is handing over already"))
-        elif node is not None and node not in there:
-            done(MembershipRefused(f"node {node} is not a voter that is connected"))
-        elif not there:
-            done(MembershipRefused("no other voter is connected"))
+    def start(self, target: str | None, callback: TransferCallback) -> None:
+        """Start a transfer to ``target``, or to the connected voter with the highest match index. ``callback`` gets
+        MembershipRefused immediately if the transfer is impossible."""
+        replication = self._replication
+        connected_voters = [voter for voter in self._election.other_voters if voter in replication.connected]
+        if not self._election.is_leader or self._callback is not None:
+            callback(MembershipRefused("this node does not lead, or is handing over already"))
+        elif target is not None and target not in connected_voters:
+            callback(MembershipRefused(f"node {target} is not a voter that is connected"))
+        elif not connected_voters:
+            callback(MembershipRefused("no other voter is connected"))
         else:
-            self._to = node or max(there, key=lambda voter: (replication.followers[voter].match_index, voter))
-            self._until = raft.now() + 2 * raft.timeouts.election
-            self._told, self._done = False, done
-            replication.handing_over = True
+            self._target = target or max(connected_voters, key=lambda voter: (replication.match_index(voter), voter))
+            self._deadline = self._clock() + 2 * self._timeouts.election
+            self._sent_timeout_now, self._callback = False, callback
+            replication.transferring_leadership = True
 
     def advance(self) -> None:
-        if self._done is None:
+        """Revoke the lease and send TimeoutNow once the target has the whole log and all of it is committed. Aborts the
+        transfer after its deadline."""
+        if self._callback is None:
             return
-        raft, replication = self._raft, self._raft.replication
-        if raft.now() > self._until:
-            self.fail(MembershipRefused(f"node {self._to} did not take over in time"))
-        elif not self._told and replication.match_index(self._to) == replication.commit == raft.log.last:
-            self._told = True
-            replication.renounce()
-            raft.outbox.deliver(self._to, {"type": "timeout_now", "term": raft.term})
+        replication = self._replication
+        caught_up = replication.match_index(self._target) == replication.commit_index == self._log.last_index
+        if self._clock() > self._deadline:
+            self.abort(MembershipRefused(f"node {self._target} did not take over in time"))
+        elif caught_up and not self._sent_timeout_now:
+            self._sent_timeout_now = True
+            replication.revoke_lease()
+            self._outbox.send_now(self._target, TimeoutNow(self._election.term))
 
-    def lost(self) -> None:
-        """This node no longer leads, as intended."""
-        self._finish(None)
+    def complete(self) -> None:
+        """Report a transfer in progress as successful, because this node no longer leads."""
+        self._report(None)
 
-    def fail(self, error: Exception) -> None:
-        if self._done is not None:
-            self._raft.replication.handing_over = False
-            self._finish(error)
+    def abort(self, error: Exception) -> None:
+        """Fail a transfer in progress with ``error``, and resume appending proposals."""
+        if self._callback is not None:
+            self._replication.transferring_leadership = False
+            self._report(error)
 
-    def _finish(self, error: Exception | None) -> None:
-        done, self._done = self._done, None
-        if done is not None:
-            done(error)
+    def _report(self, error: Exception | None) -> None:
+        """Call the transfer's callback, at most once."""
+        callback, self._callback = self._callback, None
+        if callback is not None:
+            callback(error)

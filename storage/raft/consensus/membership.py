@@ -1,8 +1,7 @@
-"""Checks and makes changes to the members of a cluster, as pure functions from the old members to the new ones.
+"""Single-server membership changes (dissertation §4.1), as pure functions from one configuration to the next.
 
-Only one node changes at a time. Every majority before the change then shares a node with every majority after it
-(section 4.1 of the Raft dissertation). A new node starts as a non-voter, so that the cluster does not have to wait for
-it while it catches up.
+Only one node changes at a time, so every quorum before the change overlaps every quorum after it. A new node starts as
+a learner, so that commits do not wait for it while it catches up (§4.2.1).
 """
 
 from __future__ import annotations
@@ -12,73 +11,81 @@ from dataclasses import replace
 
 from ..interface import Configuration, MembershipRefused, Server
 
-Change = Callable[[Configuration], tuple[Server, ...]]
+ConfigurationChange = Callable[[Configuration], tuple[Server, ...]]
+"""Computes the new members from the current configuration. Raises MembershipRefused."""
 
 
-def adding(server: Server) -> Change:
-    """Add a non-voter. If the node is already a member, only its address changes."""
+def add_learner(server: Server) -> ConfigurationChange:
+    """Return the change that adds ``server`` as a learner, or updates its address if it is already a member."""
     if not server.id or not server.address:
         raise MembershipRefused("a node needs an id and an address")
 
-    def change(members: Configuration) -> tuple[Server, ...]:
-        for other in members.servers:
+    def change(configuration: Configuration) -> tuple[Server, ...]:
+        for other in configuration.servers:
             if other.id != server.id and other.address == server.address:
                 raise MembershipRefused(f"{server.address} is the address of node {other.id}")
-        known = members.find(server.id)
-        if known is None:
-            return (*members.servers, replace(server, voter=False))
-        return _with(members, replace(known, address=server.address))
+        existing = configuration.find(server.id)
+        if existing is None:
+            return (*configuration.servers, replace(server, voter=False))
+        return _replace_server(configuration, replace(existing, address=server.address))
 
     return change
 
 
-def promoting(node: str, caught_up: Callable[[str], bool]) -> Change:
-    def change(members: Configuration) -> tuple[Server, ...]:
-        server = _known(members, node)
+def promote(node_id: str, is_caught_up: Callable[[str], bool]) -> ConfigurationChange:
+    """Return the change that makes a learner a voter, provided that it has caught up by then."""
+
+    def change(configuration: Configuration) -> tuple[Server, ...]:
+        server = _require_member(configuration, node_id)
         if server.voter:
-            raise MembershipRefused(f"node {node} is a voter")
-        if not caught_up(node):
-            raise MembershipRefused(f"node {node} does not have the whole log yet: try again later")
-        return _with(members, replace(server, voter=True))
+            raise MembershipRefused(f"node {node_id} is a voter")
+        if not is_caught_up(node_id):
+            raise MembershipRefused(f"node {node_id} does not have the whole log yet: try again later")
+        return _replace_server(configuration, replace(server, voter=True))
 
     return change
 
 
-def demoting(node: str, leader: str) -> Change:
-    def change(members: Configuration) -> tuple[Server, ...]:
-        server = _known(members, node)
+def demote(node_id: str, leader_id: str) -> ConfigurationChange:
+    """Return the change that makes a voter other than the leader a learner."""
+
+    def change(configuration: Configuration) -> tuple[Server, ...]:
+        server = _require_member(configuration, node_id)
         if not server.voter:
-            raise MembershipRefused(f"node {node} is not a voter")
-        _not_the_leader(members, node, leader)
-        return _with(members, replace(server, voter=False))
+            raise MembershipRefused(f"node {node_id} is not a voter")
+        _reject_leader(configuration, node_id, leader_id)
+        return _replace_server(configuration, replace(server, voter=False))
 
     return change
 
 
-def removing(node: str, leader: str) -> Change:
-    """Remove a node. Nothing changes if it is not a member, because the request may arrive twice, the second time
-    through the previous leader."""
+def remove(node_id: str, leader_id: str) -> ConfigurationChange:
+    """Return the change that removes a node other than the leader. It is idempotent, because the request may arrive
+    twice, the second time through the previous leader."""
 
-    def change(members: Configuration) -> tuple[Server, ...]:
-        _not_the_leader(members, node, leader)
-        return tuple(server for server in members.servers if server.id != node)
+    def change(configuration: Configuration) -> tuple[Server, ...]:
+        _reject_leader(configuration, node_id, leader_id)
+        return tuple(server for server in configuration.servers if server.id != node_id)
 
     return change
 
 
-def _known(members: Configuration, node: str) -> Server:
-    server = members.find(node)
+def _require_member(configuration: Configuration, node_id: str) -> Server:
+    """Return the member with this ID. Raises MembershipRefused if there is none."""
+    server = configuration.find(node_id)
     if server is None:
-        raise MembershipRefused(f"node {node} is not a member of the cluster")
+        raise MembershipRefused(f"node {node_id} is not a member of the cluster")
     return server
 
 
-def _not_the_leader(members: Configuration, node: str, leader: str) -> None:
-    if node == leader and len(members.voters) == 1:
-        raise MembershipRefused(f"node {node} is the only voter of the cluster")
-    if node == leader:
-        raise MembershipRefused(f"node {node} leads: let another node lead first")
+def _reject_leader(configuration: Configuration, node_id: str, leader_id: str) -> None:
+    """Raise MembershipRefused if the node to remove or demote is the leader."""
+    if node_id == leader_id and len(configuration.voters) == 1:
+        raise MembershipRefused(f"node {node_id} is the only voter of the cluster")
+    if node_id == leader_id:
+        raise MembershipRefused(f"node {node_id} leads: let another node lead first")
 
 
-def _with(members: Configuration, changed: Server) -> tuple[Server, ...]:
-    return tuple(changed if server.id == changed.id else server for server in members.servers)
+def _replace_server(configuration: Configuration, changed: Server) -> tuple[Server, ...]:
+    """Return the members, with ``changed`` in place of the one that has its ID."""
+    return tuple(changed if server.id == changed.id else server for server in configuration.servers)

@@ -1,168 +1,187 @@
-"""What clients want to have in the log, from the queue until it is applied and they get their answer."""
+"""Proposals: commands that clients submit for the log, from the queue until they are applied or have failed."""
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
 
 from ....framework.errors import OutcomeUnknown
 from ....framework.records import dataclass
 from ....framework.storage import Batch
 from ..interface import CommitTrace, Configuration, FollowerTrace, MembershipRefused, NotLeader
 from ..log import commands
+from ..log.raft_log import RaftLog
 from ..log.wal import Entry
-from .membership import Change
+from .election import Election
+from .membership import ConfigurationChange
+from .replication import Replication
 
-if TYPE_CHECKING:
-    from .raft import Raft
-
-_TRACES = 512
-"""Number of commits for which a leader keeps the times of their stages."""
+_MAX_COMMIT_TRACES = 512
 
 
 @dataclass(slots=True)
 class Proposal:
-    """``done``: called once, with the index and None, or with 0 and the error. ``term``: the only term in which it may
-    be added to the log; 0: any. ``rows``: the contents of ``command`` if it is a batch."""
+    """A command or a configuration change, with the timings of its commit."""
 
     command: bytes
-    done: Callable[[int, Exception | None], None]
-    queued: float = 0.0
+    callback: Callable[[int, Exception | None], None]
+    """Called once: with the entry's index and None, or with 0 and the error."""
+    queued_at: float = 0.0
     rows: Batch | None = None
-    change: Change | None = None
+    """The decoded ``command``, if it is a batch."""
+    change: ConfigurationChange | None = None
+    """If set, ``command`` is computed from it when the proposal is appended."""
     term: int = 0
-    appended: float = 0.0
-    write: float = 0.0
-    fsync: float = -1.0  # -1: not on disk yet
-    committed: float = 0.0
+    """The only term in which it may be appended, or 0 for any. Afterwards, the term of its entry."""
+    appended_at: float = 0.0
+    write_seconds: float = 0.0
+    fsync_seconds: float = 0.0  # stays 0 if the followers commit it before the leader's own fsync completes
+    committed_at: float = 0.0
 
-    def trace(self, index: int, applied: float, followers: dict[str, FollowerTrace]) -> CommitTrace:
-        """``applied``: when it was applied."""
-        fsync = max(self.fsync, 0.0)
+    def trace(self, index: int, applied_at: float, followers: dict[str, FollowerTrace]) -> CommitTrace:
+        """Break the latency of this proposal's commit down into its stages."""
         return CommitTrace(
             index=index,
             size=len(self.command),
-            queue=self.appended - self.queued,
-            write=self.write,
-            fsync=fsync,
-            quorum=max(self.committed - self.appended - self.write - fsync, 0.0),
-            apply=applied - self.committed,
-            total=applied - self.queued,
+            queue=self.appended_at - self.queued_at,
+            write=self.write_seconds,
+            fsync=self.fsync_seconds,
+            quorum=max(self.committed_at - self.appended_at - self.write_seconds - self.fsync_seconds, 0.0),
+            apply=applied_at - self.committed_at,
+            total=applied_at - self.queued_at,
             followers=followers,
         )
 
 
 class Proposals:
-    """The proposals of one node. Only a leader adds them to its log."""
+    """One node's proposals. They are *queued* until the leader appends them, and then *pending* until applied."""
 
-    def __init__(self, raft: Raft) -> None:
-        self.traces: deque[CommitTrace] = deque(maxlen=_TRACES)
-        self._raft = raft
+    def __init__(self, log: RaftLog, election: Election, replication: Replication, clock: Callable[[], float]) -> None:
+        self.traces: deque[CommitTrace] = deque(maxlen=_MAX_COMMIT_TRACES)
+        self._log = log
+        self._election = election
+        self._replication = replication
+        self._clock = clock
         self._queue: deque[Proposal] = deque()
-        self._written: list[Proposal] = []  # appended since the last flush
-        self._pending: dict[int, Proposal] = {}  # by index, in the log and not applied yet
+        self._pending: dict[int, Proposal] = {}  # by index, in ascending order
+        self._unflushed: list[Proposal] = []
 
     def __len__(self) -> int:
+        """Return the number of queued and pending proposals."""
         return len(self._pending) + len(self._queue)
 
-    def add(self, proposal: Proposal) -> None:
-        proposal.queued = proposal.queued or self._raft.now()
+    def enqueue(self, proposal: Proposal) -> None:
+        """Queue a proposal, and record the current time unless it has been waiting elsewhere."""
+        proposal.queued_at = proposal.queued_at or self._clock()
         self._queue.append(proposal)
 
     @property
-    def queued(self) -> bool:
-        """Whether any can be appended. During a handover, they wait."""
-        return bool(self._queue) and not self._raft.replication.handing_over
+    def can_append(self) -> bool:
+        """Whether proposals are queued and no leadership transfer holds them back."""
+        return bool(self._queue) and not self._replication.transferring_leadership
 
-    def append(self) -> bool:
-        """Add them to the log of this leader. Returns whether there were any."""
-        fresh = False
-        while self.queued:
-            fresh = self._append(self._queue.popleft()) or fresh
-        return fresh
+    def append_queued(self) -> bool:
+        """Append the queued proposals to the leader's log. Returns whether the log has grown."""
+        appended = False
+        while self.can_append:
+            appended = self._append(self._queue.popleft()) or appended
+        return appended
 
     def _append(self, proposal: Proposal) -> bool:
-        raft = self._raft
-        if proposal.change is not None:
-            raft.send()  # a removed node receives nothing afterwards
-            members = raft.log.members
-            try:
-                # Until a new leader has committed an entry of its own term, an earlier change that it does not know can
-                # still win. Majorities of the two changes need not have a node in common.
-                if not raft.replication.ready or members.index > raft.replication.commit:
-                    raise MembershipRefused("the last change of the members is not finished: try again")
-                servers = proposal.change(members)
-            except MembershipRefused as error:
-                proposal.done(0, error)
-                return False
-            if servers == members.servers:
-                proposal.done(members.index, None)
-                return False
-            proposal.command = commands.configuration(Configuration(servers))
-            # The removed node must not be the only one that has this entry: it could then neither become a candidate
-            # nor vote for a node without it.
-            raft.log.promising = True
-        if proposal.term not in (0, raft.term):
-            proposal.done(0, NotLeader(raft.leader))
+        """Append one proposal and return True, or call its callback and return False if it is rejected or a no-op."""
+        if proposal.change is not None and not self._prepare_configuration_change(proposal, proposal.change):
             return False
-        proposal.term, proposal.appended = raft.term, raft.now()
-        self._pending[raft.replication.append(proposal.command)] = proposal
-        self._written.append(proposal)
+        term = self._election.term
+        if proposal.term not in (0, term):
+            proposal.callback(0, NotLeader(self._election.leader))
+            return False
+        proposal.term, proposal.appended_at = term, self._clock()
+        self._pending[self._replication.append(proposal.command)] = proposal
+        self._unflushed.append(proposal)
         return True
 
-    def refuse(self) -> None:
-        """This node does not lead."""
-        if self._queue:
-            self._drop_queue(NotLeader(self._raft.leader))
+    def _prepare_configuration_change(self, proposal: Proposal, change: ConfigurationChange) -> bool:
+        """Encode the changed configuration as the proposal's command and return True. If the change is not allowed now
+        or changes nothing, call the proposal's callback and return False."""
+        replication, configuration = self._replication, self._log.configuration
+        replication.broadcast()  # the last chance to reach a node that this change removes
+        try:
+            # Single-server changes are safe because the quorums of consecutive configurations overlap (dissertation
+            # §4.1), so the previous change must be committed first. A new leader must also have committed an entry of
+            # its own term. Until then, an earlier leader's change that is missing from this log can still win, and the
+            # quorums of two different changes to the same configuration need not overlap.
+            if not replication.has_committed_in_term or configuration.index > replication.commit_index:
+                raise MembershipRefused("the last change of the members is not finished: try again")
+            servers = change(configuration)
+        except MembershipRefused as error:
+            proposal.callback(0, error)
+            return False
+        if servers == configuration.servers:
+            proposal.callback(configuration.index, None)
+            return False
+        proposal.command = commands.encode_configuration(Configuration(servers))
+        # The leader syncs this entry before it sends it. Otherwise, after a crash, the node that it removes or demotes
+        # could be the only one that has it. That node could neither become a candidate nor vote for a shorter log, and
+        # the others might have no quorum without it.
+        self._log.must_sync_before_sending = True
+        return True
 
-    def _drop_queue(self, error: Exception) -> None:
-        while self._queue:
-            self._queue.popleft().done(0, error)
+    def record_flush(self) -> None:
+        """Record the durations of the last flush in the proposals that were appended before it."""
+        flush = self._log.wal.last_flush
+        for proposal in self._unflushed:
+            proposal.write_seconds, proposal.fsync_seconds = flush.write_seconds, flush.sync_seconds
+        self._unflushed.clear()
 
-    def on_disk(self) -> None:
-        last = self._raft.log.wal.last
-        for proposal in self._written:
-            proposal.write, proposal.fsync = last.write, last.sync
-        self._written.clear()
-
-    def committed(self, entries: Iterable[Entry]) -> dict[int, Batch]:
-        """These entries are committed. Returns the rows of those that were proposed here, by index."""
-        now, known = self._raft.now(), {}
+    def mark_committed(self, entries: Iterable[Entry]) -> dict[int, Batch]:
+        """Record the commit time of this node's proposals among ``entries``. Returns their rows by index, which saves
+        decoding them."""
+        now, rows_by_index = self._clock(), {}
         for entry in entries:
-            own = self._pending.get(entry.idx)
-            if own is not None:
-                own.committed = now
-                if own.rows is not None and own.command is entry.command:
-                    known[entry.idx] = own.rows
-        return known
+            proposal = self._pending.get(entry.index)
+            if proposal is not None:
+                proposal.committed_at = now
+                if proposal.rows is not None and proposal.command is entry.command:
+                    rows_by_index[entry.index] = proposal.rows
+        return rows_by_index
 
-    def take_applied(self, index: int) -> list[tuple[int, Proposal]]:
-        """The proposals that are applied now, as all entries up to ``index``."""
+    def take_applied(self, last_applied: int) -> list[tuple[int, Proposal]]:
+        """Remove and return the pending proposals up to ``last_applied``, with their indexes."""
         applied = []
-        while self._pending and (at := next(iter(self._pending))) <= index:
-            applied.append((at, self._pending.pop(at)))
+        while self._pending and (index := next(iter(self._pending))) <= last_applied:
+            applied.append((index, self._pending.pop(index)))
         return applied
 
-    def answer(self, applied: Iterable[tuple[int, Proposal]]) -> None:
-        raft, now = self._raft, self._raft.now()
-        trips: dict[str, FollowerTrace] | None = None
-        for at, proposal in applied:
-            if raft.log.term(at) != proposal.term:
-                proposal.done(0, OutcomeUnknown("leadership was lost meanwhile"))
+    def complete(self, applied: Iterable[tuple[int, Proposal]]) -> None:
+        """Report success for applied proposals and record their traces. A proposal whose entry another leader has
+        replaced fails with OutcomeUnknown."""
+        now = self._clock()
+        followers: dict[str, FollowerTrace] | None = None
+        for index, proposal in applied:
+            if self._log.term_at(index) != proposal.term:
+                proposal.callback(0, OutcomeUnknown("leadership was lost meanwhile"))
                 continue
-            trips = trips or raft.replication.trips()
-            self.traces.append(proposal.trace(at, now, trips))
-            proposal.done(at, None)
+            followers = followers or self._replication.follower_traces()
+            self.traces.append(proposal.trace(index, now, followers))
+            proposal.callback(index, None)
 
-    def lose(self, reason: str) -> None:
-        """Entries in the log may or may not be committed by another leader."""
+    def reject_queued(self) -> None:
+        """Fail the queued proposals with NotLeader."""
+        if self._queue:
+            self._fail_queued(NotLeader(self._election.leader))
+
+    def fail_pending(self, reason: str) -> None:
+        """Fail the pending proposals with OutcomeUnknown, because another leader may still commit their entries."""
         pending, self._pending = self._pending, {}
-        self._written.clear()
+        self._unflushed.clear()
         for proposal in pending.values():
-            proposal.done(0, OutcomeUnknown(reason))
+            proposal.callback(0, OutcomeUnknown(reason))
 
-    def fail(self, error: Exception) -> None:
-        """This node stops."""
-        self.lose(str(error))
-        self._drop_queue(error)
+    def fail_all(self, error: Exception) -> None:
+        """Fail the pending proposals with OutcomeUnknown, and the queued ones with ``error``."""
+        self.fail_pending(str(error))
+        self._fail_queued(error)
+
+    def _fail_queued(self, error: Exception) -> None:
+        while self._queue:
+            self._queue.popleft().callback(0, error)

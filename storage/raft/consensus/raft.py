@@ -1,48 +1,55 @@
-"""Raft for one node, without I/O.
+"""One Raft node, without I/O.
 
-The caller provides messages and time, writes the log to disk when told to, and applies the steps that it gets. A round
-is::
+The caller supplies messages and the time, syncs the log, and applies committed entries. It repeats this *cycle*, which
+corresponds to etcd's Ready loop::
 
-    raft.receive(...), raft.propose(...)         # as they come
-    raft.advance()                               # appends, and sends to followers what they need
-    log.flushing()(), raft.take_work()           # off the event loop, while followers do the same
-    steps = raft.settle()                        # promises leave; what a majority has is committed
-    machine.apply(steps)
-    raft.finish(steps)                           # and answered
+    raft.step(sender, message)          # for each message that has arrived
+    raft.propose(proposal)              # for each write
+    raft.begin_cycle()                  # the leader appends the proposals and sends them
+    raft.take_blocking_tasks()          # the caller runs these, and flushes the log while the followers do the same
+    updates = raft.commit()             # sends the messages that waited for the disk, and advances the commit index
+    state_machine.apply(updates)
+    raft.finish_cycle(updates)          # completes the proposals and reads
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from math import inf
+from typing import Any
 
+from ....framework.records import dataclass
 from ..interface import Configuration, Listener, MembershipRefused, Role, Server
 from ..log import commands
-from ..log.raft_log import Log
-from ..state_machine.base import Machine, Step, steps
-from ..transport.messages import Message
-from .compaction import TAIL, Compaction
+from ..log.raft_log import RaftLog
+from ..state_machine.base import StateMachine, Update, to_updates
+from ..transport import messages
+from ..transport.messages import AppendEntries, AppendEntriesResponse, Message, ReadIndex, ReadIndexResponse
+from .compaction import MAX_TRAILING_ENTRIES, Compaction
 from .election import Election
-from .install_snapshot import Transfers
-from .leadership_transfer import Handover
-from .outbox import Outbox
+from .install_snapshot import SnapshotReceiver, SnapshotSender
+from .leadership_transfer import LeadershipTransfer
+from .outputs import BackgroundRunner, DiskTasks, Outbox
 from .proposals import Proposal, Proposals
-from .pysyncobj_adapter import Rules
+from .pysyncobj_adapter import PySyncObjAdapter
 from .read_index import Reads
 from .replication import Replication
 from .timeouts import Timeouts
 
-OF_READS = frozenset({"read_index", "read_answer"})
-"""Messages that do not concern the log."""
-_TELL = 0.002
-"""Seconds to wait before the other nodes are informed of a commit in a separate message. Usually the next entries are
-sent by then, and the waiting client is answered sooner."""
 
-Background = Callable[[Callable[[], object], Callable[[object], None]], None]
+@dataclass(frozen=True, slots=True)
+class AppendEntriesDelayed:
+    """A local message: ``request`` has arrived, but has to wait for a slow disk before it can be passed to ``step``."""
+
+    request: AppendEntries
 
 
-class Removed(Exception):
-    """This node has been removed from the cluster, from the entry ``index`` on."""
+SAFE_DURING_CYCLE = (AppendEntriesResponse, ReadIndex, ReadIndexResponse, AppendEntriesDelayed)
+"""The messages that change neither the log nor the term, and so need not wait for the disk."""
+
+
+class RemovedFromCluster(Exception):
+    """This node is not part of the committed configuration at ``index``, and must stop."""
 
     def __init__(self, index: int) -> None:
         super().__init__(index)
@@ -50,323 +57,339 @@ class Removed(Exception):
 
 
 class Raft:
-    """One node. Must not be used from two threads at once."""
+    """One node. Not thread-safe."""
 
     def __init__(
         self,
-        node: str,
-        log: Log,
-        machine: Machine,
+        node_id: str,
+        log: RaftLog,
+        state_machine: StateMachine,
         listener: Listener,
         *,
-        deliver: Callable[[str, Message], None],
-        room: Callable[[str], bool],
-        background: Background,
-        copying: Background | None = None,
+        send: Callable[[str, Message], None],
+        can_send: Callable[[str], bool],
+        run_in_background: BackgroundRunner,
+        run_copy: BackgroundRunner | None = None,
         clock: Callable[[], float],
-        chance: Callable[[], float],
+        random: Callable[[], float],
         timeouts: Timeouts,
-        tail: int = TAIL,
+        max_trailing_entries: int = MAX_TRAILING_ENTRIES,
     ) -> None:
-        """``deliver``: sends a message. ``room``: whether more can be sent to a node immediately. ``background``: runs
-        the first function on a thread, in parallel to everything else, and then the second one on the event loop with
-        the result, but never before this call has returned. ``copying``: the same, for functions that take long.
-        ``clock``: seconds. ``chance``: random numbers from 0 to 1."""
-        self.node = node
+        """``send`` and ``can_send`` are the ``Transport``'s. For the runners, see ``DiskTasks``. ``clock`` returns
+        seconds, and ``random`` a number from 0 to 1."""
+        self.node_id = node_id
         self.log = log
-        self.machine = machine
         self.timeouts = timeouts
-        self.listener = listener
-        self.work: list[Callable[[], object]] = []  # runs on a thread, before ``settle``
-        self.background = background
-        self.copying = copying or background
-        self.now = clock
-        self.applied = machine.index
-        """The last entry that the machine has applied and the listener knows about. The machine itself may be further,
-        on another thread."""
-        self._rules = rules = Rules(node, log, self._send_for_rules, self._change_role)
-        self.outbox = Outbox(log, deliver)
-        self.election = Election(node, log, rules, self.outbox, timeouts, clock, chance)
-        self.replication = Replication(node, log, rules, self.election, self.outbox, timeouts, room, clock)
-        self.proposals = Proposals(self)
-        self.reads = Reads(self, chance)
-        self.transfers = Transfers(self)
-        self.handover = Handover(self)
-        self._compaction = Compaction(self, tail)
-        self._flushed = log.wal.last
-        self._members: Configuration | None = None
-        self._strangers: set[str] = set()  # connected nodes that are not members and have not been told so
-        self._leader: tuple[str | None, int] = (None, 0)
+        self.clock = clock
+        self._state_machine = state_machine
+        self._listener = listener
+        self._tasks = tasks = DiskTasks(run_in_background, run_copy or run_in_background)
+        self._adapter = adapter = PySyncObjAdapter(node_id, log)
+        self.outbox = outbox = Outbox(log, send)
+        self.election = election = Election(node_id, log, adapter, outbox, timeouts, clock, random, self._on_elected)
+        self.replication = replication = Replication(node_id, log, adapter, election, outbox, timeouts, can_send, clock)
+        self.proposals = Proposals(log, election, replication, clock)
+        self.reads = Reads(log, election, replication, outbox, clock, random)
+        self.leadership_transfer = LeadershipTransfer(log, election, replication, outbox, timeouts, clock)
+        self._snapshot_sender = SnapshotSender(log, state_machine, election, replication, outbox, tasks, clock)
+        self._snapshot_receiver = SnapshotReceiver(log, state_machine, adapter, election, replication, outbox, tasks)
+        self._compaction = Compaction(
+            log, state_machine, replication, self._snapshot_sender, tasks, clock, max_trailing_entries
+        )
+        self._last_flush = log.wal.last_flush
+        self._non_members: set[str] = set()  # connected, and not yet sent NodeRemoved
+        # The state that ``_handle_state_change`` saw last
+        self._configuration: Configuration | None = None
+        self._leader_and_term: tuple[str | None, int] = (None, 0)
         self._was_leader = self._was_ready = False
-        self._told, self._tell = 0, inf  # the commit index in the last appends, and when to send a later one
-        self._receivers: Mapping[str, Callable[[str, Message], object]] = {
-            # The three calls of the paper, and their answers.
-            "request_vote": self.election.request_vote,
-            "response_vote": self.election.response_vote,
-            "append_entries": self.replication.append_entries,
-            "next_node_idx": self.replication.answered,
-            "snapshot": self.transfers.install,
-            "snapshot_ack": self.transfers.answered,
-            # What goes beyond the paper.
-            "ask_vote": self._ask_vote,
-            "would_vote": self.election.would_vote,
-            "newer_term": self.election.newer_term,
-            "timeout_now": self.election.timeout_now,
-            "confirmed": self.replication.confirm,
-            "read_index": self.receive_read,
-            "read_answer": self.receive_read,
-            "removed": self._removed,
+        self._handlers: Mapping[type, Callable[[str, Any], None]] = {
+            # The three RPCs of the paper
+            messages.RequestVote: election.handle_request_vote,
+            messages.RequestVoteResponse: election.handle_request_vote_response,
+            messages.AppendEntries: replication.handle_append_entries,
+            messages.AppendEntriesResponse: replication.handle_append_entries_response,
+            messages.InstallSnapshot: self._snapshot_receiver.handle_install_snapshot,
+            messages.InstallSnapshotResponse: self._snapshot_sender.handle_install_snapshot_response,
+            messages.StaleTermResponse: election.handle_stale_term_response,
+            # From the dissertation
+            messages.PreVote: self._handle_pre_vote,
+            messages.PreVoteResponse: election.handle_pre_vote_response,
+            messages.TimeoutNow: election.handle_timeout_now,
+            messages.ReadIndex: self.reads.handle_read_index,
+            messages.ReadIndexResponse: self.reads.handle_read_index_response,
+            # Our own
+            messages.MatchIndexCheck: replication.handle_match_index_check,
+            messages.NodeRemoved: self._handle_node_removed,
+            AppendEntriesDelayed: lambda leader, delayed: replication.send_keepalive(leader, delayed.request),
         }
-        self._look()
-        if self.election.votes and not self.election.voters:
-            self.election.deadline = 0.0  # there is no other voter to wait for
+        self._handle_state_change()
+        if election.is_sole_voter:
+            election.deadline = 0.0  # there can be no other leader to wait for
 
     @property
     def term(self) -> int:
-        return self._rules.term
+        return self._adapter.term
 
     @property
     def role(self) -> Role:
-        return self._rules.role
+        return self._adapter.role
 
     @property
     def is_leader(self) -> bool:
-        return self._rules.role is Role.LEADER
+        return self._adapter.role is Role.LEADER
 
     @property
     def leader(self) -> Server | None:
         """The last known leader."""
-        node = self.election.leader_id
-        return None if node is None else self.log.members.find(node) or Server(node, "")
+        return self.election.leader
 
-    # What PySyncObj decides
+    # Inputs
 
-    def _change_role(self, role: Role) -> None:
-        self.election.leader_id = self.node if role is Role.LEADER else None
-        if role is Role.LEADER:
-            self.replication.lead()
+    def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
+        """Handle any message from another node, and return whether it requires a cycle.
 
-    def _send_for_rules(self, node: str, message: Message) -> None:
-        (self.replication if message["type"] == "next_node_idx" else self.election).complete(message)
-        self.outbox.send(node, message)
+        Call this between cycles, or at any time for the messages in ``SAFE_DURING_CYCLE``. Raises LogDiverged or
+        RemovedFromCluster if this node must stop.
+        """
+        was_leader = self.is_leader
+        self._handlers[type(message)](sender, message)
+        if isinstance(message, SAFE_DURING_CYCLE):
+            return self._requires_cycle(message)
+        if self.is_leader and not was_leader:
+            self.replication.send_append_entries()  # announce the new leader before another node times out (§5.2)
+        self._handle_state_change()
+        return True
 
-    # What comes from outside
+    def _requires_cycle(self, message: Message | AppendEntriesDelayed) -> bool:
+        """Return whether a message from ``SAFE_DURING_CYCLE`` that was just handled has left work for a cycle."""
+        replication = self.replication
+        if isinstance(message, AppendEntriesResponse):
+            # Usually the first response completes the quorum, and the later ones change nothing.
+            can_commit = self.is_leader and replication.quorum_index > replication.commit_index
+            return can_commit or self.has_work or self.reads.has_pending or replication.transferring_leadership
+        if isinstance(message, ReadIndex):
+            return self.reads.has_pending or replication.commit_broadcast_at < inf
+        return False
 
     def propose(self, proposal: Proposal) -> None:
-        self.proposals.add(proposal)
+        """Queue a proposal. The next cycle appends it to the log, or rejects it if this node is not the leader."""
+        self.proposals.enqueue(proposal)
 
-    def receive(self, node: str, message: Message) -> None:
-        """Every message of another node arrives here. Raises Diverged and Removed."""
-        led = self.is_leader
-        self._receivers[message["type"]](node, message)
-        if self.is_leader and not led:
-            self.replication.send()  # so that nobody else starts an election
-        self._look()
-
-    def receive_read(self, node: str, message: Message) -> bool:
-        """Handle a message of one of the types in ``OF_READS``. Returns whether another round is needed. This can be
-        called while a round is in progress, because reads must not wait for a disk that is writing."""
-        late = message["type"] == "read_index" and self._tell < inf
-        if late:
-            self._tell = 0.0  # that node is waiting for the commit
-        return self.reads.receive(node, message) or late
-
-    def receive_answer(self, node: str, message: Message) -> bool:
-        """Handle a follower's answer to an append. Returns whether another round is needed. This can be called while a
-        round is in progress. Often the first answer is enough to commit, and then the others need no round."""
-        self.receive(node, message)
-        replication = self.replication
-        more = self.is_leader and replication.agreed > replication.commit
-        return more or self.busy or self.reads.waiting or replication.handing_over
-
-    def _ask_vote(self, node: str, message: Message) -> None:
-        self.election.ask_vote(node, message)
-        if node not in self.replication.followers:
-            self._turn_away(node)
-
-    def _removed(self, node: str, message: Message) -> None:
-        members, index = self.machine.members, message["index"]
-        # A new node whose log has not reached this entry yet would hear from a leader.
-        if members.servers and index >= members.index and self.election.leader_id in (None, node):
-            raise Removed(index)
-
-    def beat(self) -> None:
-        """If this node leads, tell the others. This can be called while a round is in progress."""
-        if self.is_leader and not self.log.promising:
-            self.replication.send()
-
-    def slept(self, seconds: float) -> None:
-        """This process did not run for some time, which does not count as silence of the others."""
-        self.election.deadline += seconds
-        for follower in self.replication.followers.values():
-            follower.heard = min(follower.heard + seconds, self.now())
-
-    def connected(self, node: str, is_there: bool) -> None:
-        self.replication.connect(node, is_there)
-        if is_there:
-            if node not in self.replication.followers:
-                self._strangers.add(node)
+    def on_connection_change(self, peer: str, connected: bool) -> None:
+        """Record that ``peer`` has connected or disconnected. A disconnect aborts a snapshot transfer to it; if it is
+        the leader, it also shortens the election timeout and fails the reads that wait for it."""
+        self.replication.on_connection_change(peer, connected)
+        if connected:
+            if peer not in self.replication.progress:
+                self._non_members.add(peer)
             return
-        self._strangers.discard(node)
-        self.timeouts.forget(node)
-        self.transfers.gone(node)
-        if node == self.election.leader_id:
-            self.election.lost_leader()
-            self.reads.forget_leader()
+        self._non_members.discard(peer)
+        self.timeouts.forget_peer(peer)
+        self._snapshot_sender.end_transfer(peer)
+        if peer == self.election.leader_id:
+            self.election.on_leader_disconnected()
+            self.reads.fail_forwarded()
 
-    # A round
+    def send_heartbeats(self) -> None:
+        """Send AppendEntries if this node leads. Safe while a cycle is waiting for the disk."""
+        if self.is_leader and not self.log.must_sync_before_sending:
+            self.replication.send_append_entries()
 
-    def advance(self) -> None:
-        """Append what was proposed, and send what is new."""
-        self.handover.advance()
-        if self.is_leader:
-            fresh = self.proposals.append()
-            beat = self.reads.begin()
-            if fresh or beat or self.replication.more or self._tell <= self.now():
-                self.send()
-            self.transfers.begin()
-            if self._strangers:
-                self._strangers = {node for node in sorted(self._strangers) if not self._turn_away(node)}
-            self.reads.take_wanting()
-        else:
-            self.proposals.refuse()
-            self.reads.ask_leader()
-        self._look()
-
-    def take_work(self) -> list[Callable[[], object]]:
-        """The work that has to be done on a thread, before ``settle``."""
-        work, self.work = self.work, []
-        return work
-
-    def settle(self) -> list[Step]:
-        """Called when ``work`` is done, and all appended entries are on this node's disk, or at least on those of a
-        majority (``Replication.others_suffice``). Returns the steps to apply."""
-        if self.log.written:
-            self._on_disk()
-        self.transfers.settle()
-        if self.is_leader:
-            self.replication.advance()
-        else:
-            self.election.tick(connected=bool(self.replication.connected))
-        committed = self.replication.take_committed()
-        if self.is_leader:
-            self.replication.beat()
-        self._look()
-        return steps(committed, self.proposals.committed(committed))
-
-    def _on_disk(self) -> None:
-        last = self.log.wal.last
-        if last is not self._flushed:
-            self._flushed = last
-            self.outbox.fsynced = last.sync
-            self.timeouts.observe(self.node, last.sync)  # so that a slow disk is not mistaken for a dead leader
-        self.proposals.on_disk()
-        self.outbox.release()
-
-    def finish(self, done: Sequence[Step]) -> None:
-        """Called when the steps in ``done`` are applied."""
-        if done:
-            self._finish(done)
-        self._look()
-        self.reads.applied()
-        self.reads.finish()
-        if self._told < self.replication.commit and self._tell == inf and self.is_leader and self.replication.followers:
-            self._tell = self.now() + _TELL
-        self._compaction.begin()
-
-    def _finish(self, done: Sequence[Step]) -> None:
-        """Answer the proposals, and inform the listener about the changes of other nodes."""
-        index = done[-1].index
-        for step in done:
-            if step.members is not None:
-                self.log.committed(step.members)
-        own = self.proposals.take_applied(index)
-        if any(step.restore for step in done):
-            self.listener.applied(index, None)
-        elif len(own) < index - self.applied:
-            self.listener.applied(index, {key for step in done for key in step.rows})
-        self.applied = index
-        self.proposals.answer(own)
-
-    @property
-    def busy(self) -> bool:
-        """Whether another round is needed immediately."""
-        leads = self.is_leader
-        return bool(
-            self.log.dirty
-            or (self.outbox and self.log.written)
-            or self.work
-            or self.proposals.queued
-            or (leads and self.replication.more and self.replication.followers)
-            or (self.reads.wanting and not leads and self.election.leader_id)
-        )
-
-    def due(self) -> float:
-        """The time of the next round if nothing happens before."""
-        if self.is_leader:
-            return min(self.now() + (self.timeouts.heartbeat / 2 if self.replication.followers else 1.0), self._tell)
-        return max(self.election.deadline, self.now()) + 0.001
+    def discount_pause(self, seconds: float) -> None:
+        """Extend the election and CheckQuorum deadlines by a time during which this process did not run, and so could
+        not hear from other nodes."""
+        self.election.deadline += seconds
+        for progress in self.replication.progress.values():
+            progress.last_contact = min(progress.last_contact + seconds, self.clock())
 
     def fail(self, error: Exception) -> None:
-        """The node stops: fail everything that waits for an answer."""
-        self.proposals.fail(error)
-        self.reads.fail()
-        self.handover.fail(MembershipRefused(str(error)))
+        """Fail all proposals, reads and a leadership transfer, because this node is stopping."""
+        self.proposals.fail_all(error)
+        self.reads.fail_all()
+        self.leadership_transfer.abort(MembershipRefused(str(error)))
 
-    # Inside
+    # A cycle
 
-    def send(self) -> None:
-        """Send all members the entries that they lack, and the commit index."""
-        self._told, self._tell, self.replication.more = self.replication.commit, inf, False
-        self.replication.send()
+    def begin_cycle(self) -> None:
+        """On the leader, append the queued proposals and send entries, heartbeats and snapshots as needed. On other
+        nodes, reject the proposals and forward the reads to the leader."""
+        replication = self.replication
+        self.leadership_transfer.advance()
+        if self.is_leader:
+            appended = self.proposals.append_queued()
+            started_read_round = self.reads.start_round()
+            is_commit_due = replication.commit_broadcast_at <= self.clock()
+            if appended or started_read_round or replication.needs_broadcast or is_commit_due:
+                replication.broadcast()
+            self._snapshot_sender.advance()
+            if self._non_members:
+                self._non_members = {peer for peer in sorted(self._non_members) if not self._notify_removed(peer)}
+            self.reads.serve_unforwarded()
+        else:
+            self.proposals.reject_queued()
+            self.reads.forward_to_leader()
+        self._handle_state_change()
 
-    def _look(self) -> None:
-        """Detect changes and react to them."""
-        if self.log.members is not self._members:
-            self._members = self.log.members
-            self.replication.configure()
-            self._strangers = self.replication.connected.difference(self.replication.followers)
-            self.listener.configured(self._members)
-        leads, leader = self.is_leader, (self.election.leader_id, self.term)
-        if leads != self._was_leader:
-            self.timeouts.begin(self.node)
-            if not leads:
-                self._was_ready = False
-                self._lose()
-        self._was_leader = leads
-        if not leads and leader != self._leader:
-            self.reads.forget_leader()
-            self.listener.following(self.term, self.leader)
-        self._leader = leader
-        if leads and not self._was_ready and self.log.term(self.applied) == self.term:
+    def take_blocking_tasks(self) -> list[Callable[[], object]]:
+        """Return and clear the disk tasks that the caller must run on a thread before it calls ``commit``."""
+        tasks, self._tasks.blocking = self._tasks.blocking, []
+        return tasks
+
+    def commit(self) -> list[Update]:
+        """Send the messages that waited for the disk, advance the commit index, check the timers, and return the newly
+        committed entries as updates for the state machine.
+
+        The blocking tasks must be done, and the log must be durable unless ``Replication.followers_form_quorum``.
+        """
+        if self.log.is_durable:
+            self._on_log_durable()
+        if installed := self._snapshot_receiver.finish_chunk():
+            self._on_snapshot_installed(installed.last_included_index, installed.last_included_term)
+        if self.is_leader:
+            self.replication.advance_commit_index()
+            self.replication.check_quorum()
+        else:
+            self.election.tick(has_connections=bool(self.replication.connected))
+        committed = self.replication.take_committed()
+        if self.is_leader:
+            self.replication.send_heartbeats_if_due()
+        self._handle_state_change()
+        return to_updates(committed, self.proposals.mark_committed(committed))
+
+    def finish_cycle(self, applied: Sequence[Update]) -> None:
+        """Complete the proposals and reads that waited for the ``applied`` updates, and start compaction if it is
+        due."""
+        if applied:
+            self._on_applied(applied)
+        self._handle_state_change()
+        self.reads.notify_applied()
+        self.reads.complete_confirmed()
+        self.replication.schedule_commit_broadcast()
+        self._compaction.start_if_due()
+
+    @property
+    def has_work(self) -> bool:
+        """Whether another cycle is needed immediately."""
+        is_leader = self.is_leader
+        return bool(
+            self.log.dirty
+            or (self.outbox and self.log.is_durable)
+            or self._tasks.blocking
+            or self.proposals.can_append
+            or (is_leader and self.replication.needs_broadcast and self.replication.progress)
+            or (self.reads.has_unforwarded and not is_leader and self.election.leader_id)
+        )
+
+    def next_deadline(self) -> float:
+        """Return when a timer requires the next cycle, if no input arrives before."""
+        if self.is_leader:
+            interval = self.timeouts.heartbeat / 2 if self.replication.progress else 1.0
+            return min(self.clock() + interval, self.replication.commit_broadcast_at)
+        return max(self.election.deadline, self.clock()) + 0.001
+
+    def _on_log_durable(self) -> None:
+        """Record the duration of the last flush, and send the messages that waited for it."""
+        flush = self.log.wal.last_flush
+        if flush is not self._last_flush:
+            self._last_flush = flush
+            self.outbox.last_fsync_seconds = flush.sync_seconds
+            # A slow local disk lengthens the election timeout, so that it is not mistaken for a dead leader.
+            self.timeouts.record_round_trip(self.node_id, flush.sync_seconds)
+        self.proposals.record_flush()
+        self.outbox.release()
+
+    def _on_applied(self, updates: Sequence[Update]) -> None:
+        """Advance ``last_applied`` and complete this node's proposals. The listener is told which keys have changed,
+        unless all entries were proposed here."""
+        index = updates[-1].index
+        for update in updates:
+            if update.configuration is not None:
+                self.log.mark_configuration_applied(update.configuration)
+        own_proposals = self.proposals.take_applied(index)
+        if any(update.restore for update in updates):
+            self._listener.on_applied(index, None)
+        elif len(own_proposals) < index - self.log.last_applied:
+            self._listener.on_applied(index, {key for update in updates for key in update.rows})
+        self.log.last_applied = index
+        self.proposals.complete(own_proposals)
+
+    def _on_snapshot_installed(self, index: int, term: int) -> None:
+        """Continue from a snapshot that has replaced the state machine. The log is discarded unless it contains the
+        snapshot's last entry (§7)."""
+        if self.log.term_at(index) != term:
+            self.log.reset(index, term, self._state_machine.configuration)
+        self.replication.on_snapshot_installed(index)
+        self.log.last_applied = index
+        self._listener.on_applied(index, None)
+
+    # Changes of role, leader and configuration
+
+    def _on_elected(self) -> None:
+        """Reset the followers' progress when ``Election.become_leader`` runs."""
+        self.replication.start_leading()
+
+    def _handle_state_change(self) -> None:
+        """Update the other components and notify the listener if the configuration, the role or the leader has changed
+        since the last call, or if a new leader has applied the first entry of its term."""
+        if self.log.configuration is not self._configuration:
+            self._configuration = self.log.configuration
+            self.replication.load_configuration()
+            self._non_members = self.replication.connected.difference(self.replication.progress)
+            self._listener.on_configuration_change(self._configuration)
+        is_leader, term = self.is_leader, self.term
+        if is_leader != self._was_leader:
+            self._was_leader = is_leader
+            self.timeouts.reset(self.node_id)
+            if not is_leader:
+                self._on_leadership_lost()
+        leader_and_term = self.election.leader_id, term
+        if not is_leader and leader_and_term != self._leader_and_term:
+            self.reads.fail_forwarded()
+            self._listener.on_follower(term, self.leader)
+        self._leader_and_term = leader_and_term
+        if is_leader and not self._was_ready and self.log.term_at(self.log.last_applied) == term:
             self._was_ready = True
-            if self.machine.staging:
-                self.propose(Proposal(commands.DROP, lambda index, error: None))  # its leader leads no longer
-            self.listener.leading(self.term)
+            if self._state_machine.staging_index:  # a previous leader began a restore, and can no longer finish it
+                self.propose(Proposal(commands.DROP, lambda index, error: None))
+            self._listener.on_leader_ready(term)
 
-    def _lose(self) -> None:
-        """The leadership was lost."""
-        self._tell = inf
-        self.proposals.lose("leadership was lost meanwhile")
-        self.reads.lose()
-        self.transfers.stop()
-        self.handover.lost()
+    def _on_leadership_lost(self) -> None:
+        """Fail the pending proposals and reads, stop sending snapshots, and complete a leadership transfer."""
+        self._was_ready = False
+        self.replication.commit_broadcast_at = inf
+        self.proposals.fail_pending("leadership was lost meanwhile")
+        self.reads.fail_pending()
+        self._snapshot_sender.end_all_transfers()
+        self.leadership_transfer.complete()
 
-    def _turn_away(self, node: str) -> bool:
-        """Tell a node that it is no longer a member. Returns whether this is certain enough."""
-        members, now = self.log.members, self.now()
-        follows = self.election.leader_id is not None and now < self.election.promised
-        nobody_else_leads = now < self.replication.lease if self.is_leader else follows
-        certain = members.index <= self.replication.commit and nobody_else_leads
-        if certain:
-            self.outbox.deliver(node, {"type": "removed", "index": members.index})
-        return certain
+    # Removed nodes
 
-    def installed(self, index: int, term: int) -> None:
-        """The machine has installed the state of ``index`` from another node."""
-        log, machine = self.log, self.machine
-        if log.term(index) != term:
-            log.begin(index, term, machine.members)
-        self.replication.installed(index)
-        self.applied = index
-        self.listener.applied(index, None)
+    def _handle_pre_vote(self, sender: str, request: messages.PreVote) -> None:
+        """Handle PreVote, and tell a sender that is not a member that it was removed."""
+        self.election.handle_pre_vote(sender, request)
+        if sender not in self.replication.progress:
+            self._notify_removed(sender)
+
+    def _notify_removed(self, peer: str) -> bool:
+        """Send NodeRemoved to a non-member if this node's configuration is committed and current. Returns whether it
+        was sent."""
+        # NodeRemoved stops the receiver permanently, so an outdated node must never send it: a newer leader may have
+        # added the receiver again. A valid lease shows that there is no newer leader.
+        configuration, now = self.log.configuration, self.clock()
+        if self.is_leader:
+            in_lease = now < self.replication.lease_expiry
+        else:
+            in_lease = self.election.leader_id is not None and now < self.election.leader_lease_expiry
+        is_current = in_lease and configuration.index <= self.replication.commit_index
+        if is_current:
+            self.outbox.send_now(peer, messages.NodeRemoved(configuration.index))
+        return is_current
+
+    def _handle_node_removed(self, sender: str, notice: messages.NodeRemoved) -> None:
+        """Raise RemovedFromCluster, unless this node is new, has applied a later configuration, or follows a leader
+        other than ``sender``."""
+        # A node that has just been added may not have applied that change yet, and the sender may not know it either.
+        # Such a node has no configuration at all, or is in contact with the leader.
+        applied, index = self._state_machine.configuration, notice.configuration_index
+        if applied.servers and index >= applied.index and self.election.leader_id in (None, sender):
+            raise RemovedFromCluster(index)

@@ -1,184 +1,203 @@
-"""Current reads, which see everything that any node has acknowledged before: ReadIndex, section 6.4 of the Raft
-dissertation.
+"""Linearizable reads with ReadIndex (dissertation §6.4).
 
-A leader knows an index that is high enough, as soon as a round of heartbeats has confirmed that it still leads. One
-round serves all waiting reads. While it has a lease, no round is needed. Other nodes ask the leader for the index. Then
-a read waits until that index is applied on its own node.
+The leader's commit index covers every acknowledged write, provided that it is still the leader. It confirms this with
+one round of heartbeats for all pending reads, or skips the round while it has a lease (§6.4.1). Other nodes request the
+index from the leader. The read then waits until its own node has applied that index.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from math import inf
 
 from ....framework.records import dataclass
-from ..transport.messages import Message
+from ..log.raft_log import RaftLog
+from ..transport.messages import ReadIndex, ReadIndexResponse
+from .election import Election
+from .outputs import Outbox
+from .replication import Replication
 
-if TYPE_CHECKING:
-    from .raft import Raft
-
-Answer = Callable[[int | None], None]
-"""Called with the index. None: this node does not know it, ask again."""
+ReadCallback = Callable[[int | None], None]
+"""Called with the index, or with None if the request has failed and can be retried."""
 
 
 @dataclass(slots=True)
-class _Read:
-    """On the leader. ``round``: the round of appends that a majority must answer; None: not sent yet."""
+class _PendingRead:
+    """A read on the leader that waits for a round of heartbeats, or for its index to be applied."""
 
-    answer: Answer
+    callback: ReadCallback
     term: int = 0
     index: int = 0
-    round: int | None = None
+    round: int | None = None  # the round that a quorum must acknowledge; None: not started yet
 
 
 class Reads:
-    """The waiting reads of one node."""
+    """The ReadIndex requests of one node. All methods are safe while a cycle is waiting for the disk."""
 
-    def __init__(self, raft: Raft, chance: Callable[[], float]) -> None:
-        self._raft = raft
-        self._waiting: list[_Read] = []  # on the leader
-        self._wanting: list[Answer] = []  # on another node, until it knows a leader
-        self._asked: dict[int, list[Answer]] = {}  # on another node, until the leader answers
-        self._asks = int(chance() * 2**52)  # no number from before a restart, whose answer may still come
-        self._unapplied: dict[Answer, int] = {}
-
-    @property
-    def wanting(self) -> bool:
-        """Whether there are reads for which the leader has to be asked."""
-        return bool(self._wanting)
-
-    @property
-    def waiting(self) -> bool:
-        """Whether there are reads that this leader has not answered yet."""
-        return bool(self._waiting)
-
-    @property
-    def current(self) -> bool:
-        """Whether the state applied here includes everything that any node has acknowledged."""
-        return self._certain and self._raft.replication.commit <= self._raft.applied
+    def __init__(
+        self,
+        log: RaftLog,
+        election: Election,
+        replication: Replication,
+        outbox: Outbox,
+        clock: Callable[[], float],
+        random: Callable[[], float],
+    ) -> None:
+        self._log = log
+        self._election = election
+        self._replication = replication
+        self._outbox = outbox
+        self._clock = clock
+        self._pending: list[_PendingRead] = []  # on the leader
+        self._unforwarded: list[ReadCallback] = []  # on other nodes, until a leader is known
+        self._forwarded: dict[int, list[ReadCallback]] = {}  # by request ID, until the leader responds
+        # IDs start at random. A response to a request from before a restart may still arrive, and its index is stale.
+        self._last_request_id = int(random() * 2**52)
+        self._apply_waiters: dict[ReadCallback, int] = {}
 
     @property
-    def _certain(self) -> bool:
-        """Whether this node leads, and nobody else can."""
-        replication = self._raft.replication
-        return replication.ready and self._raft.now() < replication.lease
+    def has_unforwarded(self) -> bool:
+        """Whether any reads have yet to be forwarded to the leader."""
+        return bool(self._unforwarded)
 
-    def ask(self, answer: Answer) -> bool:
-        """Find a current index, on any node. It need not be applied here yet. Returns whether this needs another round.
-        Can be called at any time."""
-        if self._raft.is_leader:
-            return self._ask_self(answer)
-        self._wanting.append(answer)
-        self.ask_leader()
-        return self.wanting
+    @property
+    def has_pending(self) -> bool:
+        """Whether this leader has reads that it has not completed yet."""
+        return bool(self._pending)
 
-    def _ask_self(self, answer: Answer) -> bool:
-        commit = self._raft.replication.commit
-        if not self._raft.is_leader:
-            answer(None)
-        elif not self._certain:
-            self._waiting.append(_Read(answer))
+    @property
+    def can_read_locally(self) -> bool:
+        """Whether the state machine is linearizable right now: this node has a lease and has applied all commits."""
+        return self._has_lease and self._replication.commit_index <= self._log.last_applied
+
+    @property
+    def _has_lease(self) -> bool:
+        """Whether this node leads, has committed an entry in its term, and holds an unexpired lease."""
+        return self._replication.has_committed_in_term and self._clock() < self._replication.lease_expiry
+
+    def request(self, callback: ReadCallback) -> bool:
+        """Obtain a read index for ``callback``, on any node. A follower may not have applied that index yet. Returns
+        whether a cycle is needed to make progress."""
+        if self._election.is_leader:
+            return self._request_as_leader(callback)
+        self._unforwarded.append(callback)
+        self.forward_to_leader()
+        return self.has_unforwarded
+
+    # On the leader
+
+    def _request_as_leader(self, callback: ReadCallback) -> bool:
+        """Pass the commit index to ``callback`` now or queue the read; pass None if this node does not lead. Returns
+        whether a round of heartbeats is needed."""
+        commit_index = self._replication.commit_index
+        if not self._election.is_leader:
+            callback(None)
+        elif not self._has_lease:
+            self._pending.append(_PendingRead(callback))
             return True
-        elif commit <= self._raft.applied:
-            answer(commit)
-        else:
-            self._waiting.append(_Read(answer, self._raft.term, commit, 0))  # the index is still being applied
+        elif commit_index <= self._log.last_applied:
+            callback(commit_index)
+        else:  # the lease confirms the index, so it needs no round, but the current cycle is still applying it
+            self._pending.append(_PendingRead(callback, self._election.term, commit_index, round=0))
         return False
 
-    # On a leader
+    def handle_read_index(self, sender: str, request: ReadIndex) -> None:
+        """Respond to a follower with the read index once it is confirmed, or with 0 if this node does not lead."""
+        if self._replication.commit_broadcast_at < inf:
+            self._replication.commit_broadcast_at = 0.0  # the follower cannot apply the index until it is told so
+        self._request_as_leader(
+            lambda index: self._outbox.send_now(sender, ReadIndexResponse(request.request_id, index or 0))
+        )
 
-    def begin(self) -> bool:
-        """Start a round of heartbeats for the waiting reads. Returns whether it has to be sent."""
-        replication = self._raft.replication
-        fresh = [read for read in self._waiting if read.round is None]
-        if not fresh or not replication.ready:
+    def start_round(self) -> bool:
+        """Assign the commit index and a new round of heartbeats to the reads that have none. Returns whether heartbeats
+        must be sent. A new leader first has to commit an entry, because its commit index may be too low until then."""
+        replication = self._replication
+        new_reads = [read for read in self._pending if read.round is None]
+        if not new_reads or not replication.has_committed_in_term:
             return False
-        replication.round += 1
-        for read in fresh:
-            read.term, read.index, read.round = self._raft.term, replication.commit, replication.round
+        replication.read_round += 1
+        for read in new_reads:
+            read.term, read.index, read.round = self._election.term, replication.commit_index, replication.read_round
         return True
 
-    def take_wanting(self) -> None:
-        """This node has become the leader, so it need not ask another."""
-        wanting, self._wanting = self._wanting, []
-        for answer in wanting:
-            self._ask_self(answer)
+    def serve_unforwarded(self) -> None:
+        """Take over the reads that were waiting for a leader, now that this node leads."""
+        callbacks, self._unforwarded = self._unforwarded, []
+        for callback in callbacks:
+            self._request_as_leader(callback)
 
-    def finish(self) -> None:
-        """Answer all reads that can be answered."""
-        if not self._waiting:
+    def complete_confirmed(self) -> None:
+        """Complete the reads whose round a quorum has acknowledged and whose index is applied. Fails the reads from a
+        leadership that has ended."""
+        if not self._pending:
             return
-        if not self._raft.is_leader:
-            self.lose()
+        if not self._election.is_leader:
+            self.fail_pending()
             return
-        confirmed, applied = self._raft.replication.confirmed, self._raft.applied
-        waiting, self._waiting = self._waiting, []
-        for read in waiting:
-            if read.round is not None and read.term != self._raft.term:
-                read.answer(None)
-            elif read.round is not None and read.round <= confirmed and read.index <= applied:
-                read.answer(read.index)
+        confirmed_round, last_applied = self._replication.confirmed_read_round, self._log.last_applied
+        reads, self._pending = self._pending, []
+        for read in reads:
+            if read.round is not None and read.term != self._election.term:
+                read.callback(None)
+            elif read.round is not None and read.round <= confirmed_round and read.index <= last_applied:
+                read.callback(read.index)
             else:
-                self._waiting.append(read)
+                self._pending.append(read)
 
-    def lose(self) -> None:
-        """This node does not lead any more."""
-        waiting, self._waiting = self._waiting, []
-        for read in waiting:
-            read.answer(None)
+    def fail_pending(self) -> None:
+        """Fail the reads that this node had accepted as the leader."""
+        reads, self._pending = self._pending, []
+        for read in reads:
+            read.callback(None)
 
     # On other nodes
 
-    def ask_leader(self) -> None:
-        leader = self._raft.election.leader_id
-        if not self._wanting or leader is None:
+    def forward_to_leader(self) -> None:
+        """Send one ReadIndex for all reads that are not forwarded yet, if a leader is known."""
+        leader_id = self._election.leader_id
+        if not self._unforwarded or leader_id is None:
             return
-        self._asks += 1
-        self._asked[self._asks], self._wanting = self._wanting, []
-        self._raft.outbox.deliver(leader, {"type": "read_index", "id": self._asks})
+        self._last_request_id += 1
+        self._forwarded[self._last_request_id], self._unforwarded = self._unforwarded, []
+        self._outbox.send_now(leader_id, ReadIndex(self._last_request_id))
 
-    def forget_leader(self) -> None:
-        """The leader that was asked may not answer any more."""
-        asked, self._asked = self._asked, {}
-        for answers in asked.values():
-            for answer in answers:
-                answer(None)
+    def handle_read_index_response(self, sender: str, response: ReadIndexResponse) -> None:
+        """Complete the reads that were forwarded with this request ID, or fail them if the index is 0."""
+        for callback in self._forwarded.pop(response.request_id, ()):
+            callback(response.index or None)
 
-    def receive(self, node: str, message: Message) -> bool:
-        """Handle ``read_index``, which asks this node, or ``read_answer``. Returns whether another round is needed. Can
-        be called at any time."""
-        number = message["id"]
-        if message["type"] == "read_index":
-            told = {"type": "read_answer", "id": number}
-            return self._ask_self(lambda index: self._raft.outbox.deliver(node, told | {"index": index or 0}))
-        for answer in self._asked.pop(number, ()):
-            answer(message["index"] or None)
-        return False
+    def fail_forwarded(self) -> None:
+        """Fail the reads that wait for a response, because the leader has changed or disconnected."""
+        forwarded, self._forwarded = self._forwarded, {}
+        for callbacks in forwarded.values():
+            for callback in callbacks:
+                callback(None)
 
-    # Until an index is applied here
+    # Waiting for the state machine
 
-    def when_applied(self, index: int, answer: Answer) -> None:
-        """Answer with ``index`` as soon as it is applied here."""
-        if index <= self._raft.applied:
-            answer(index)
+    def call_when_applied(self, index: int, callback: ReadCallback) -> None:
+        """Call ``callback`` with ``index`` as soon as this node has applied it, which may be immediately."""
+        if index <= self._log.last_applied:
+            callback(index)
         else:
-            self._unapplied[answer] = index
+            self._apply_waiters[callback] = index
 
-    def stop_waiting(self, answer: Answer) -> None:
-        """Forget an answer of ``when_applied``, because nobody waits for it any more."""
-        self._unapplied.pop(answer, None)
+    def cancel_wait(self, callback: ReadCallback) -> None:
+        """Unregister a callback that was passed to ``call_when_applied``."""
+        self._apply_waiters.pop(callback, None)
 
-    def applied(self) -> None:
-        """More is applied here."""
-        if self._unapplied:
-            waiting, self._unapplied = self._unapplied, {}
-            for answer, index in waiting.items():
-                self.when_applied(index, answer)
+    def notify_applied(self) -> None:
+        """Run the callbacks of ``call_when_applied`` whose index has been applied."""
+        if self._apply_waiters:
+            waiters, self._apply_waiters = self._apply_waiters, {}
+            for callback, index in waiters.items():
+                self.call_when_applied(index, callback)
 
-    def fail(self) -> None:
-        """This node stops."""
-        self.lose()
-        self._asked[0], self._wanting = self._wanting, []
-        self.forget_leader()
-        for answer in self._unapplied:
-            answer(None)
+    def fail_all(self) -> None:
+        """Fail every read and every wait for an index, because this node is stopping."""
+        self.fail_pending()
+        self.fail_forwarded()
+        callbacks, self._unforwarded = self._unforwarded, []
+        for callback in (*callbacks, *self._apply_waiters):
+            callback(None)

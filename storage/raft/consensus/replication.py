@@ -1,17 +1,14 @@
-"""Log replication: section 5.3 of the Raft paper.
+"""Log replication (§5.3 of the Raft paper), the commit index, and the leader's lease.
 
-A leader sends entries before they are on its own disk. A node counts as having an entry only after it has synced it.
+Beyond figure 2:
 
-What goes beyond the paper, or beyond PySyncObj:
-
-- Messages are not answered one by one: a leader sends the next entries before the last ones are confirmed.
-- A follower keeps matching entries and removes only conflicting ones. A conflict with a committed entry stops the node.
-- Two logs that have an entry of the same term at the same index need not match: if all machines were restored from
-  backups of different times, they lead again in terms that they had already had. The leader therefore begins with an
-  entry that the follower has, and the follower compares its contents.
-- Answers contain their term, and answers of another term are ignored. A successful answer never moves a leader back.
-- An answer also renews the follower's promise to vote for no other (see ``election``). While a majority is bound by it,
-  the leader has a *lease*: nobody else can lead.
+- The leader sends entries while it writes them to its own disk, and pipelines its requests (dissertation §10.2).
+- The Log Matching Property is verified instead of assumed. If all machines were restored from backups of different
+  ages, terms are reused, and two entries with the same index and term can differ. So the leader starts with an entry
+  that the follower already has, and the follower compares the contents.
+- Each response renews the follower's commitment to vote for no other node (see ``election``). While that holds for a
+  quorum, the leader has a lease (dissertation §6.4.1).
+- A leader that does not hear from a quorum steps down (CheckQuorum, dissertation §6.2).
 """
 
 from __future__ import annotations
@@ -22,370 +19,423 @@ from typing import TypeVar
 
 from ....framework.records import dataclass
 from ..interface import FollowerTrace, Role
-from ..log.raft_log import Log
+from ..log.raft_log import RaftLog
 from ..log.wal import Entry
-from ..transport.messages import Message
-from .election import Diverged, Election
-from .outbox import Outbox
-from .pysyncobj_adapter import Rules, heartbeat
+from ..transport.messages import AppendEntries, AppendEntriesResponse, MatchIndexCheck
+from .election import Election, LogDiverged
+from .outputs import Outbox
+from .pysyncobj_adapter import PySyncObjAdapter
 from .timeouts import Timeouts
 
-Number = TypeVar("Number", int, float)
+_Number = TypeVar("_Number", int, float)
 
-_BATCH = 1 << 20  # maximum bytes of entries in a message, if it has more than one entry
-_AHEAD = 8  # messages sent to one node in a row, before the others get their turn
-_COMPARED = 10
-"""How often a leader goes one entry further back than a node asks. A node whose log has only the end cannot compare
-that."""
-_DRIFT = 0.8
-"""The part of a promised time on which to rely: the other node's clock may run faster than ours."""
+_MAX_APPEND_BYTES = 1 << 20  # of the entries in one request; a single entry may be larger
+_MAX_REQUESTS_PER_BURST = 8  # to one follower, before the others get their turn
+_MAX_CONFLICT_OVERLAPS = 10
+"""After how many conflicts the leader stops resuming one entry earlier than a follower has requested."""
+_CLOCK_DRIFT_FACTOR = 0.8
+"""The fraction of a lease that the leader relies on, because a follower's clock may run faster than its own."""
+_COMMIT_BROADCAST_DELAY_SECONDS = 0.002
+"""How long a new commit index waits for the next entries to carry it. The client gets its response first, and a busy
+leader needs no separate message."""
 
 
 @dataclass(slots=True)
-class Follower:
-    """What a leader knows about another member. Times are those of the leader's clock; 0.0: never."""
+class Progress:
+    """What the leader knows about one follower or learner. Times are on the leader's clock."""
 
     voter: bool
-    next_index: int  # of the entry to send to it next
-    heard: float  # when it last answered
-    match_index: int = 0  # the last entry that it is known to have on disk
-    lagging: bool = False  # it needs entries that are no longer in the log
-    answered: int = 0  # the last round of appends that it has answered
-    lease: float = 0.0  # until then it votes for no other
-    round_trip: float | None = None  # seconds, with its sync
-    fsync: float = 0.0  # seconds
-    measured: float = 0.0  # when the round trip was last used for the timeouts
-    compared: int = 0  # the term in which it was sent an entry to compare
-    went_back: int = 0  # how often the leader went further back than it asked
+    next_index: int
+    last_contact: float
+    match_index: int = 0  # the highest entry known to be on its disk
+    needs_snapshot: bool = False  # it needs entries that were compacted
+    read_round: int = 0  # the latest round of heartbeats that it has acknowledged
+    lease_expiry: float = 0.0  # it votes for no other node until then
+    round_trip_seconds: float | None = None  # including its fsync
+    fsync_seconds: float = 0.0
+    sampled_at: float = 0.0  # when a round trip was last passed to the timeouts
+    overlap_term: int = 0  # the term in which it was sent an entry to compare
+    conflict_overlaps: int = 0  # counts up to _MAX_CONFLICT_OVERLAPS
 
 
 class Replication:
-    """The part of one node in the replication of the log."""
+    """One node's part in log replication, as the leader or as a follower."""
 
     def __init__(
         self,
-        node: str,
-        log: Log,
-        rules: Rules,
+        node_id: str,
+        log: RaftLog,
+        adapter: PySyncObjAdapter,
         election: Election,
         outbox: Outbox,
         timeouts: Timeouts,
-        room: Callable[[str], bool],
+        can_send: Callable[[str], bool],
         clock: Callable[[], float],
     ) -> None:
-        """``room``: whether more can be sent to a node immediately."""
-        self._node = node
+        self._node_id = node_id
         self._log = log
-        self._rules = rules
+        self._adapter = adapter
         self._election = election
         self._outbox = outbox
         self._timeouts = timeouts
-        self._room = room
+        self._can_send = can_send
         self._clock = clock
-        self.followers: dict[str, Follower] = {}
-        """The members except this node, including those that do not vote."""
+        self.progress: dict[str, Progress] = {}
+        """For each other member, including learners."""
         self.connected: set[str] = set()
-        """Nodes that can be reached, members or not."""
-        self.round = 0
-        """Number of the last round of appends for which reads wait."""
-        self.more = False
-        """There is more to send."""
-        self.handing_over = False
-        """Another node is to take over, so proposals wait."""
-        self._renounced = False
-        self.commit = self._applying = log.getRaftCommitIndex()
-        """The last committed entry, as far as this node knows. ``take_committed`` has returned everything up to the
-        entry ``_applying``."""
-        self._beat = 0.0  # when to send the next heartbeat
-        self._received = 0, 0.0  # round and time of the last append, which are returned in its answer
-        self._accepted: int | None = None  # the next index to report to the leader, if not the log's end
+        """The connected nodes, whether or not they are members."""
+        self.commit_index = log.last_applied
+        self.read_round = 0
+        """The number of the latest round of heartbeats that reads wait for."""
+        self.needs_broadcast = False
+        """A member may lack entries that can be sent now."""
+        self.transferring_leadership = False
+        """A leadership transfer is in progress, so proposals wait."""
+        self.commit_broadcast_at = inf
+        """When to send the commit index if no entries have carried it by then."""
+        self._broadcast_commit_index = 0  # the commit index in the last broadcast
+        self._last_taken_index = log.last_applied  # the last entry that ``take_committed`` has returned
+        self._lease_revoked = False
+        self._next_heartbeat_at = 0.0
 
-    # Both
+    # All roles
 
     @property
-    def _leads(self) -> bool:
-        return self._rules.role is Role.LEADER
+    def _is_leader(self) -> bool:
+        return self._adapter.role is Role.LEADER
 
     def take_committed(self) -> list[Entry]:
-        """The entries that were committed since the last call."""
-        log = self._log
-        first, self._applying = self._applying + 1, self.commit
-        return log[first - log.first : self._applying + 1 - log.first]
+        """Return the entries that were committed since the last call, for the state machine to apply."""
+        first_index, self._last_taken_index = self._last_taken_index + 1, self.commit_index
+        return self._log.entries_between(first_index, self.commit_index)
 
-    def installed(self, index: int) -> None:
-        """The state is now that of ``index``, and the log starts there."""
-        self.commit = self._applying = index
+    def on_snapshot_installed(self, index: int) -> None:
+        """Treat everything up to ``index`` as committed and already passed to the state machine."""
+        self.commit_index = self._last_taken_index = index
 
-    def configure(self) -> None:
-        """Use the members that are in the log."""
-        others = [server for server in self._log.members.servers if server.id != self._node]
-        before = self.followers
-        self.followers = {
-            server.id: before.get(server.id) or Follower(server.voter, self._log.last + 1, self._clock())
-            for server in others
+    def load_configuration(self) -> None:
+        """Update the voters and the tracked members from the log's latest configuration. Members that remain keep their
+        progress."""
+        peers = [server for server in self._log.configuration.servers if server.id != self._node_id]
+        previous = self.progress
+        self.progress = {
+            peer.id: previous.get(peer.id) or Progress(peer.voter, self._log.last_index + 1, self._clock())
+            for peer in peers
         }
-        for server in others:
-            self.followers[server.id].voter = server.voter
-        self._election.voters = [server.id for server in others if server.voter]
-        self._rules.set_voters(self._election.voters)
-        self.more = True
+        for peer in peers:
+            self.progress[peer.id].voter = peer.voter
+        self._election.other_voters = [peer.id for peer in peers if peer.voter]
+        self._adapter.set_voters(self._election.other_voters)
+        self.needs_broadcast = True
 
-    def connect(self, node: str, is_there: bool) -> None:
-        if node in self.followers:
-            self.followers[node].compared = 0
-        (self.connected.add if is_there else self.connected.discard)(node)
-        self.more = self.more or is_there
+    def on_connection_change(self, peer: str, connected: bool) -> None:
+        """Record whether ``peer`` is connected. After a reconnect it has to compare an entry again, because it may have
+        been restored from a backup."""
+        if peer in self.progress:
+            self.progress[peer].overlap_term = 0
+        if connected:
+            self.connected.add(peer)
+            self.needs_broadcast = True
+        else:
+            self.connected.discard(peer)
 
-    # A leader
+    # The leader: committing
 
-    def lead(self) -> None:
-        """This node has become the leader."""
-        self.handing_over = self._renounced = False
-        now = self._clock()
-        self.followers = {
-            node: Follower(follower.voter, self._log.last + 1, now) for node, follower in self.followers.items()
-        }
-
-    @property
-    def ready(self) -> bool:
-        """Whether this node leads and has passed on everything that was committed before. It knows that when an entry
-        of its own term is committed (section 5.4.2)."""
-        return self._leads and self._log.term(self._applying) == self._rules.term
-
-    def advance(self) -> None:
-        """Commit what a majority has. Entries of earlier terms are committed only together with one of this term
-        (section 5.4.2). A leader that has not heard from a majority for some time steps down.
-
-        This counts the node itself without looking at its disk, so call it only as ``Raft.settle`` says.
-        """
-        if self.agreed > self.commit and self._log.term(self.agreed) == self._rules.term:
-            self.commit = self.agreed
-        since = self._clock() - self._timeouts.give_up
-        if not self.majority(lambda follower: follower.heard > since):
-            self._rules.step_down()
+    def start_leading(self) -> None:
+        """Reinitialize the leader's volatile state after an election (figure 2). Replication starts at the no-op entry,
+        which is the last one in the log."""
+        self.transferring_leadership = self._lease_revoked = False
+        no_op_index, now = self._log.last_index, self._clock()
+        self.progress = {peer: Progress(progress.voter, no_op_index, now) for peer, progress in self.progress.items()}
 
     @property
-    def agreed(self) -> int:
-        """The last entry that a majority has, if this leader has it too."""
-        return _most([self._log.last, *(self.followers[node].match_index for node in self._election.voters)])
-
-    def majority(self, of: Callable[[Follower], bool]) -> bool:
-        """Whether this is true of so many voters that they are a majority with this node."""
-        voters = self._election.voters
-        return 2 * (sum(of(self.followers[node]) for node in voters) + 1) > len(voters) + 1
-
-    @property
-    def others_suffice(self) -> bool:
-        """Whether a majority has the whole log even without this node, which then need not wait for its own disk.
-
-        If it crashes, it may lack committed entries. That is safe: it can only lead again with the vote of one that has
-        them, and nobody votes for a candidate with less (section 5.4.1).
-        """
-        voters = [self.followers[node] for node in self._election.voters]
-        have = sum(follower.match_index == self._log.last for follower in voters)
-        return self._leads and 2 * have > len(voters) + 1 and not self._log.promising
+    def has_committed_in_term(self) -> bool:
+        """Whether this node leads and has passed an entry of its own term to the state machine. Only then does it know
+        everything that earlier leaders have committed (§8)."""
+        return self._is_leader and self._log.term_at(self._last_taken_index) == self._adapter.term
 
     def append(self, command: bytes) -> int:
-        """Append ``command`` to the log. Returns its index."""
-        index = self._log.last + 1
-        self._log.add(command, index, self._rules.term)
+        """Append ``command`` to the leader's log in the current term, and return its index."""
+        index = self._log.last_index + 1
+        self._log.append(command, index, self._adapter.term)
         return index
 
-    def send(self) -> None:
-        """Send each member the entries that it has not been sent, or a heartbeat."""
-        self._beat = self._clock() + self._timeouts.heartbeat
-        for node, follower in sorted(self.followers.items()):
-            if node in self.connected and self._room(node):
-                self._send_to(node, follower)
+    def advance_commit_index(self) -> None:
+        """Commit the highest entry that a quorum has, if it is from the current term (§5.3, §5.4.2). This counts the
+        leader's whole log, so the log must be durable or ``followers_form_quorum`` must hold."""
+        quorum_index = self.quorum_index
+        # An entry from an earlier term can still be overwritten although a quorum has it: a node with a later last term
+        # can be elected without it (figure 8). Once a quorum has an entry of the current term, no such node can win, so
+        # that entry and everything before it is committed.
+        if quorum_index > self.commit_index and self._log.term_at(quorum_index) == self._adapter.term:
+            self.commit_index = quorum_index
 
-    def beat(self) -> None:
-        """Send a heartbeat if it is time."""
-        if self._clock() > self._beat:
-            self.send()
+    def check_quorum(self) -> None:
+        """Step down if no quorum has responded recently, so that clients do not wait for a partitioned leader."""
+        election, cutoff = self._election, self._clock() - self._timeouts.check_quorum
+        if not election.is_quorum(sum(self.progress[voter].last_contact > cutoff for voter in election.other_voters)):
+            election.become_follower(election.term)
 
-    def _send_to(self, node: str, follower: Follower) -> None:
-        log, following = self._log, follower.next_index
-        follower.lagging = following <= log.first
-        if follower.lagging:
-            following = log.last + 1  # a heartbeat. The node rejects it, but knows that there is a leader
-        elif follower.compared != self._rules.term:
-            follower.compared = self._rules.term
-            following = max(following - 1, log.first + 1)
-        for _ in range(_AHEAD):
-            entries = log.part(following, _BATCH)
-            self._append_entries(node, following - 1, entries)
+    @property
+    def quorum_index(self) -> int:
+        """The highest index that a quorum of the voters has, counting the leader's whole log."""
+        match_indexes = (self.progress[voter].match_index for voter in self._election.other_voters)
+        return _quorum_value([self._log.last_index, *match_indexes])
+
+    @property
+    def followers_form_quorum(self) -> bool:
+        """Whether this node leads and a quorum has its whole log even without it, so that it can commit before its own
+        fsync completes (dissertation §10.2.1).
+
+        After a crash it may then lack committed entries. That is safe: every quorum includes a node that has them, and
+        that node does not vote for a candidate with a shorter log (§5.4.1).
+        """
+        voters, last_index = self._election.other_voters, self._log.last_index
+        up_to_date = sum(self.progress[voter].match_index == last_index for voter in voters)
+        return self._is_leader and 2 * up_to_date > len(voters) + 1 and not self._log.must_sync_before_sending
+
+    # The leader: sending
+
+    def broadcast(self) -> None:
+        """Call ``send_append_entries``, and clear the pending reasons to send: new entries and a new commit index."""
+        self._broadcast_commit_index, self.commit_broadcast_at, self.needs_broadcast = self.commit_index, inf, False
+        self.send_append_entries()
+
+    def schedule_commit_broadcast(self) -> None:
+        """Schedule a broadcast shortly if this leader's followers have not been sent the current commit index."""
+        is_unsent = self._broadcast_commit_index < self.commit_index and self.commit_broadcast_at == inf
+        if is_unsent and self._is_leader and self.progress:
+            self.commit_broadcast_at = self._clock() + _COMMIT_BROADCAST_DELAY_SECONDS
+
+    def send_heartbeats_if_due(self) -> None:
+        """Send AppendEntries to all members if none was sent for a heartbeat interval."""
+        if self._clock() > self._next_heartbeat_at:
+            self.send_append_entries()
+
+    def send_append_entries(self) -> None:
+        """Send each connected, uncongested member the entries that it has not been sent yet, or else a heartbeat."""
+        self._next_heartbeat_at = self._clock() + self._timeouts.heartbeat
+        for peer, progress in sorted(self.progress.items()):
+            if peer in self.connected and self._can_send(peer):
+                self._replicate_to(peer, progress)
+
+    def _replicate_to(self, peer: str, progress: Progress) -> None:
+        """Send ``peer`` a bounded burst of AppendEntries from its next index, and advance that index optimistically. If
+        the entries were compacted, mark it as needing a snapshot and send only a heartbeat."""
+        log, next_index = self._log, progress.next_index
+        progress.needs_snapshot = next_index <= log.first_index
+        if progress.needs_snapshot:
+            next_index = log.last_index + 1  # it rejects this heartbeat, but does not start an election
+        elif progress.overlap_term != self._adapter.term:
+            progress.overlap_term = self._adapter.term
+            next_index = max(next_index - 1, log.first_index + 1)  # an entry that it can compare with its own
+        for _ in range(_MAX_REQUESTS_PER_BURST):
+            entries = log.entries_from(next_index, _MAX_APPEND_BYTES)
+            self._send_request(peer, next_index - 1, entries)
             if not entries:
                 return
-            following = follower.next_index = entries[-1].idx + 1
-            if following > log.last:
+            next_index = progress.next_index = entries[-1].index + 1
+            if next_index > log.last_index:
                 return
 
-    def _append_entries(self, node: str, before: int, entries: list[Entry]) -> None:
-        message = {
-            "type": "append_entries",
-            "term": self._rules.term,
-            "commit_index": self.commit,
-            "entries": entries,
-            "prevLogIdx": before,
-            "prevLogTerm": self._log.term(before),
-            "seq": self.round,
-            "sent": self._clock(),
-            "lease": self._timeouts.lease,
-            "timeout": self._timeouts.election,
-        }
-        if self._log.promising:  # this node's own vote for this term is not on disk yet
-            self._outbox.send(node, message)
+    def _send_request(self, peer: str, prev_log_index: int, entries: list[Entry]) -> None:
+        """Send one AppendEntries. It waits for the disk only if the term or a configuration change is not durable."""
+        request = AppendEntries(
+            term=self._adapter.term,
+            prev_log_index=prev_log_index,
+            prev_log_term=self._log.entry_at(prev_log_index).term,
+            entries=entries,
+            leader_commit=self.commit_index,
+            read_round=self.read_round,
+            sent_at=self._clock(),
+            lease_seconds=self._timeouts.lease,
+            election_timeout_seconds=self._timeouts.election,
+        )
+        if self._log.must_sync_before_sending:
+            self._outbox.send_after_sync(peer, request)
         else:
-            self._outbox.deliver(node, message)
+            self._outbox.send_now(peer, request)
 
-    def answered(self, node: str, message: Message) -> None:
-        """A follower has answered an append."""
-        follower = self.followers.get(node)
-        if message["term"] != self._rules.term or not self._leads or follower is None:
+    # The leader: responses
+
+    def handle_append_entries_response(self, peer: str, response: AppendEntriesResponse) -> None:
+        """Update a member's progress, lease and round trip from its response, and back up its next index after a
+        rejection. Ignores responses from other terms, from non-members, and beyond the end of the log."""
+        progress = self.progress.get(peer)
+        if response.term != self._adapter.term or not self._is_leader or progress is None:
             return
-        following = message["next_node_idx"]
-        if following - 1 > self._log.last:
+        if response.next_index - 1 > self._log.last_index:
             return
-        now = follower.heard = self._clock()
-        follower.round_trip, follower.fsync = now - message["sent"], message["fsync"]
-        if message["sent"] >= follower.measured:  # once for each round trip
-            follower.measured = now
-            self._timeouts.observe(node, follower.round_trip)
-        follower.answered = max(follower.answered, message["seq"])
-        if not self._renounced:
-            follower.lease = max(follower.lease, message["sent"] + self._timeouts.kept * _DRIFT)
-        if message["success"]:
-            self.has(node, following - 1)
+        now = progress.last_contact = self._clock()
+        progress.round_trip_seconds, progress.fsync_seconds = now - response.sent_at, response.fsync_seconds
+        if response.sent_at >= progress.sampled_at:  # one sample per round trip, or one pause would count many times
+            progress.sampled_at = now
+            self._timeouts.record_round_trip(peer, progress.round_trip_seconds)
+        progress.read_round = max(progress.read_round, response.read_round)
+        if not self._lease_revoked:
+            # The follower started its lease when the request arrived, which is certainly not before it was sent.
+            expiry = response.sent_at + self._timeouts.guaranteed_lease * _CLOCK_DRIFT_FACTOR
+            progress.lease_expiry = max(progress.lease_expiry, expiry)
+        if response.success:
+            self.record_match(peer, response.next_index - 1)
         else:
-            self._go_back(node, follower, following, conflict=message["reset"])
-        self.more = self.more or follower.next_index <= self._log.last
+            self._back_up_next_index(peer, progress, response)
+        self.needs_broadcast = self.needs_broadcast or progress.next_index <= self._log.last_index
 
-    def _go_back(self, node: str, follower: Follower, following: int, *, conflict: bool) -> None:
-        """The follower lacks what comes before the entries that it was sent, or has something else there
-        (``conflict``). It asks for the entries from ``following`` on."""
-        first = self._log.first
-        if not conflict:  # the end of its log, which may have turned out wrong
-            if following <= follower.match_index:
-                promised = {"type": "confirmed", "term": self._rules.term, "index": follower.match_index}
-                self._outbox.send(node, promised)
-            following = min(following, follower.next_index)
-        if not conflict or follower.went_back < _COMPARED:
-            follower.went_back += conflict
-            following = max(following - 1, first + 1) if following > first else following
-        follower.next_index = max(follower.match_index + 1, following)
+    def _back_up_next_index(self, peer: str, progress: Progress, rejection: AppendEntriesResponse) -> None:
+        """Lower a member's next index after it has rejected AppendEntries (§5.3), but never to or below its match
+        index. If it seems to have lost acknowledged entries, send it a MatchIndexCheck."""
+        next_index, first_index = rejection.next_index, self._log.first_index
+        if not rejection.conflict:
+            # The follower's log is too short, and ``next_index`` is its end. An end below the match index means either
+            # that this rejection was delayed or that the follower has lost data. Only the follower can tell which.
+            if next_index <= progress.match_index:
+                self._outbox.send_after_sync(peer, MatchIndexCheck(self._adapter.term, progress.match_index))
+            # Requests are pipelined, so a conflict is often followed by "too short" for the requests behind it. These
+            # must not move the next index forward again, or the leader would retry after the conflicting entries
+            # forever.
+            next_index = min(next_index, progress.next_index)
+        if not rejection.conflict or progress.conflict_overlaps < _MAX_CONFLICT_OVERLAPS:
+            # Resume one entry earlier, so that the follower compares an entry that it has. A follower that has
+            # compacted its log up to that entry cannot check the one before it, and reports a conflict every time.
+            # That is why the overlap is given up after several conflicts.
+            progress.conflict_overlaps += rejection.conflict
+            if next_index > first_index:
+                next_index = max(next_index - 1, first_index + 1)
+        progress.next_index = max(progress.match_index + 1, next_index)
 
-    def match_index(self, node: str) -> int:
-        """The last entry that ``node`` is known to have on disk; 0: none, or it is not a member."""
-        return self.followers[node].match_index if node in self.followers else 0
+    def record_match(self, peer: str, index: int) -> None:
+        """Record that ``peer`` has the log on disk up to ``index``. Its match index and next index never decrease."""
+        progress = self.progress[peer]
+        progress.match_index = max(progress.match_index, index)
+        progress.next_index = max(progress.next_index, index + 1)
 
-    def has(self, node: str, index: int) -> None:
-        """``node`` has the log on disk up to ``index``, and is not sent these entries again."""
-        follower = self.followers[node]
-        follower.match_index = max(follower.match_index, index)
-        follower.next_index = max(follower.next_index, index + 1)
+    def match_index(self, peer: str) -> int:
+        """Return the highest index known to be on ``peer``'s disk, or 0 if it is not a member."""
+        return self.progress[peer].match_index if peer in self.progress else 0
 
-    def trips(self) -> dict[str, FollowerTrace]:
-        """How long the last answer of each follower took."""
+    def follower_traces(self) -> dict[str, FollowerTrace]:
+        """Return the latest round trip and fsync duration of each member that has responded."""
         return {
-            node: FollowerTrace(follower.round_trip, follower.fsync)
-            for node, follower in self.followers.items()
-            if follower.round_trip is not None
+            peer: FollowerTrace(progress.round_trip_seconds, progress.fsync_seconds)
+            for peer, progress in self.progress.items()
+            if progress.round_trip_seconds is not None
         }
 
-    def renounce(self) -> None:
-        """Another node is told to take over, and will get votes in spite of all promises.
+    # The leader: its lease
 
-        It may hear this late, when this node has long given up the handover. So there is no lease until the next term.
+    @property
+    def lease_expiry(self) -> float:
+        """The time until which a quorum votes for no other node, so that no other leader can be elected."""
+        return _quorum_value([inf, *(self.progress[voter].lease_expiry for voter in self._election.other_voters)])
+
+    @property
+    def confirmed_read_round(self) -> float:
+        """The latest round of heartbeats that a quorum has acknowledged. Infinite for a sole voter."""
+        return _quorum_value([inf, *(self.progress[voter].read_round for voter in self._election.other_voters)])
+
+    def revoke_lease(self) -> None:
+        """Give up the lease for the rest of this term, before sending TimeoutNow.
+
+        The target of a leadership transfer gets votes despite the lease. TimeoutNow can arrive arbitrarily late, so the
+        lease stays unsafe even after the transfer has timed out.
         """
-        self._renounced = True
-        for follower in self.followers.values():
-            follower.lease = 0.0
-
-    @property
-    def lease(self) -> float:
-        """The time until which no other node can become the leader."""
-        return _most([inf, *(self.followers[node].lease for node in self._election.voters)])
-
-    @property
-    def confirmed(self) -> float:
-        """The last round of appends that a majority has answered."""
-        return _most([inf, *(self.followers[node].answered for node in self._election.voters)])
+        self._lease_revoked = True
+        for progress in self.progress.values():
+            progress.lease_expiry = 0.0
 
     # A follower
 
-    def append_entries(self, leader: str, message: Message) -> None:
-        """Raises Diverged."""
-        log = self._log
-        if not self._election.accepts(leader, message["term"]):
+    def handle_append_entries(self, leader: str, request: AppendEntries) -> None:
+        """Handle AppendEntries (§5.3): check the term and the preceding entry, truncate conflicting entries, append the
+        new ones, advance the commit index, and respond once the log is durable. Raises LogDiverged if the leader
+        contradicts a committed entry."""
+        log, election = self._log, self._election
+        if not election.accept_leader(leader, request.term):
             return
-        self._election.promise(message["lease"])
-        self._timeouts.learn(message["timeout"])
-        self._received = message["seq"], message["sent"]
-        before, entries = message["prevLogIdx"], message["entries"]
-        if (own := log.term(before)) != message["prevLogTerm"]:
-            if own is not None and before <= self.commit:
-                raise _other(leader, before)
-            self._election.follow(leader, heartbeat(message["term"]))
-            missing = before > log.last
-            following = log.last + 1 if missing else self.commit + 1  # where it certainly matches
-            answer = {"type": "next_node_idx", "next_node_idx": following, "reset": not missing, "success": False}
-            self.complete(answer)
-            self._outbox.send(leader, answer)
+        election.extend_leader_lease(request.lease_seconds)
+        self._timeouts.adopt_leader_timeout(request.election_timeout_seconds)
+        own_prev_term = log.term_at(request.prev_log_index)
+        if own_prev_term != request.prev_log_term:
+            if own_prev_term is not None and request.prev_log_index <= self.commit_index:
+                raise _diverged(leader, request.prev_log_index)
+            election.become_follower(request.term, leader)
+            # Instead of letting the leader search backwards entry by entry, name the end of a log that is too short,
+            # or after a conflict the commit index, up to which the logs must match.
+            conflict = request.prev_log_index <= log.last_index
+            next_index = (self.commit_index if conflict else log.last_index) + 1
+            self._respond(leader, request, success=False, next_index=next_index, conflict=conflict)
             return
-        known = 0
-        while known < len(entries) and log.term(entries[known].idx) == entries[known].term:
-            if log[entries[known].idx - log.first] != entries[known]:
-                raise _other(leader, entries[known].idx)
-            known += 1
-        fresh, before = entries[known:], before + known
-        if fresh and fresh[0].idx <= self.commit:
-            raise _other(leader, fresh[0].idx)
-        append = message | {"entries": fresh, "prevLogIdx": before, "prevLogTerm": log.term(before)}
-        if not fresh:  # this node has all of these entries. It may have more, which must be kept
-            append |= {"prevLogIdx": log.last, "prevLogTerm": log[-1].term}
-            append["commit_index"] = max(self.commit, min(message["commit_index"], before))
-            self._accepted = before + 1
-        self._election.follow(leader, append)
-        self.commit = max(self.commit, self._rules.commit)
-        self._accepted = None
+        new_entries = self._without_known_entries(leader, request.entries)
+        last_sent_index = request.prev_log_index + len(request.entries)
+        election.become_follower(request.term, leader)
+        if new_entries:
+            preceding = log.entry_at(new_entries[0].index - 1)
+            success = self._adapter.append_entries(preceding.index, preceding.term, new_entries, request.leader_commit)
+        else:
+            # This is a heartbeat, a duplicate or a delayed request, and the log may extend beyond it. Those later
+            # entries must stay, because this node may have acknowledged them (figure 2 deletes only on a conflict). But
+            # this request does not prove that they match the leader's, so neither the commit index nor the response may
+            # cover them.
+            success = True
+            self._adapter.learn_commit_index(request.term, min(request.leader_commit, last_sent_index))
+        self.commit_index = max(self.commit_index, self._adapter.commit_index)
+        self._respond(leader, request, success=success, next_index=last_sent_index + 1, conflict=False)
 
-    def complete(self, answer: Message) -> None:
-        """Add to an answer what PySyncObj does not know."""
-        number, sent = self._received
-        answer |= {"term": self._rules.term, "seq": number, "sent": sent}
-        if self._accepted is not None and answer["success"]:
-            answer["next_node_idx"] = self._accepted
+    def _without_known_entries(self, leader: str, entries: list[Entry]) -> list[Entry]:
+        """Return ``entries`` from the first one that the log lacks or has with another term. Raises LogDiverged if that
+        would overwrite a committed entry, or if an entry with the same index and term has other contents."""
+        for position, entry in enumerate(entries):
+            if self._log.term_at(entry.index) != entry.term:
+                if entry.index <= self.commit_index:
+                    raise _diverged(leader, entry.index)
+                return entries[position:]
+            if self._log.entry_at(entry.index) != entry:
+                raise _diverged(leader, entry.index)
+        return []
 
-    def still_here(self, leader: str, message: Message) -> None:
-        """Answer an append that has to wait for the disk, so that its leader knows that this node is there.
+    def _respond(self, leader: str, request: AppendEntries, *, success: bool, next_index: int, conflict: bool) -> None:
+        """Queue the response to ``request``, to be sent when the log is durable."""
+        response = AppendEntriesResponse(
+            request.term, success, next_index, conflict, request.read_round, request.sent_at
+        )
+        self._outbox.send_after_sync(leader, response)
 
-        The answer says nothing about the log.
-        """
-        election, term = self._election, self._rules.term
-        if leader != election.leader_id or message["term"] != term or self._log.promising:
+    def send_keepalive(self, leader: str, request: AppendEntries) -> None:
+        """Respond to an AppendEntries that is queued behind a slow disk, without acknowledging any entry. This resets
+        the election timer and renews the lease, so that the leader does not lose its quorum."""
+        election, term = self._election, self._adapter.term
+        if leader != election.leader_id or request.term != term or self._log.must_sync_before_sending:
             return
-        election.postpone()
-        election.promise(message["lease"])
-        answer = {"type": "next_node_idx", "next_node_idx": 1, "reset": False, "success": True}
-        answer |= {"fsync": self._outbox.fsynced, "term": term, "seq": message["seq"], "sent": message["sent"]}
-        self._outbox.deliver(leader, answer)
+        election.reset_timer()
+        election.extend_leader_lease(request.lease_seconds)
+        response = AppendEntriesResponse(
+            term=term,
+            success=True,
+            next_index=1,  # a match index of 0, which cannot change the leader's progress
+            conflict=False,
+            read_round=request.read_round,
+            sent_at=request.sent_at,
+            fsync_seconds=self._outbox.last_fsync_seconds,
+        )
+        self._outbox.send_now(leader, response)
 
-    def confirm(self, leader: str, message: Message) -> None:
-        """The leader knows that this node had entries that it now lacks, unless the last answer was only late. Raises
-        Diverged."""
-        last = self._log.last
-        if self._election.accepts(leader, message["term"]) and last < message["index"]:
-            raise Diverged(
-                f"this node had confirmed entry {message['index']} to the leader {leader}, but its log ends at entry"
-                f" {last}: its directory was replaced by an older copy. Remove the node from the cluster, empty its"
-                " directory, and let it join again"
+    def handle_match_index_check(self, leader: str, request: MatchIndexCheck) -> None:
+        """Raise LogDiverged if the log ends before an entry that this node has acknowledged to the current leader."""
+        last_index = self._log.last_index
+        if self._election.accept_leader(leader, request.term) and last_index < request.match_index:
+            raise LogDiverged(
+                f"this node had confirmed entry {request.match_index} to the leader {leader}, but its log ends at entry"
+                f" {last_index}: its directory was replaced by an older copy. Remove the node from the cluster, empty"
+                " its directory, and let it join again"
             )
 
 
-def _most(values: Sequence[Number]) -> Number:
-    """What a majority has reached. ``values``: those of all voters."""
+def _quorum_value(values: Sequence[_Number]) -> _Number:
+    """Return the highest value that a majority has reached, given one value for each voter."""
     return sorted(values, reverse=True)[len(values) // 2]
 
 
-def _other(leader: str, index: int) -> Diverged:
-    return Diverged(f"the leader {leader} has another entry {index} than this node: one of them is an old copy")
+def _diverged(leader: str, index: int) -> LogDiverged:
+    """Build the error for an entry that must be the same as the leader's, but is not."""
+    return LogDiverged(f"the leader {leader} has another entry {index} than this node: one of them is an old copy")

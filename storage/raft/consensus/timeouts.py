@@ -1,7 +1,7 @@
-"""Calculates how long nodes wait for each other, from the round trips that the leader measures.
+"""Election and heartbeat timeouts that adapt to the measured round trips.
 
-A cluster in one rack notices within a second that its leader is gone. A cluster across continents does not mistake a
-slow link for a dead leader. The leader sends the timeouts to the other nodes with every append.
+A cluster in one rack detects a failed leader within about a second, and a cluster across continents does not mistake a
+slow link for a failure. The leader sends its election timeout to the followers in every AppendEntries.
 """
 
 from __future__ import annotations
@@ -10,86 +10,96 @@ import time
 from functools import partial
 from typing import Self
 
-now = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
-"""Seconds, which also pass while the machine is suspended. On Linux, they do not for ``time.monotonic``, so a leader
-that wakes up would rely on promises that have ended long ago."""
+boot_time = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+"""A clock in seconds that keeps running while the machine is suspended. On Linux, ``time.monotonic`` does not, so a
+leader that resumes would rely on a lease that has long expired."""
 
-_ELECTION = 0.8  # minimum seconds of silence before an election; the maximum is twice that
-_LONGEST = 10.0
-_LEASE = 0.5
-_HEARTBEAT = 0.1
-_HESITATION = 4.0
-_ROUND_TRIPS = 8  # number of round trips that fit into the shortest time before an election
+_MIN_ELECTION_SECONDS = 0.8
+_MAX_ELECTION_SECONDS = 10.0
+_LEASE_SECONDS = 0.5
+_HEARTBEAT_SECONDS = 0.1
+_MAX_DISK_STALL_SECONDS = 4.0
+_ROUND_TRIPS_PER_ELECTION_TIMEOUT = 8
 
 
 class Timeouts:
-    """All timeouts, in seconds. ``performance_multiplier`` multiplies them."""
+    """All timeouts of one node, in seconds."""
 
     def __init__(self, multiplier: float = 1.0) -> None:
-        """``multiplier``: from 1 to 10. Raises ValueError."""
+        """``multiplier`` is the setting ``performance_multiplier``. Raises ValueError unless it is from 1 to 10."""
         if not 1 <= multiplier <= 10:
             raise ValueError(f"performance_multiplier is between 1 and 10, not {multiplier:g}")
         self._scale(multiplier)
-        self.kept = _LEASE
-        """The part of ``lease`` on which a leader can rely. Each node may have its own multiplier, and after a restart,
-        it only keeps to its own lease."""
+        self.guaranteed_lease = _LEASE_SECONDS
+        """The part of ``lease`` that a leader can rely on. A follower may have a smaller multiplier, and after a
+        restart it observes only its own lease."""
 
     @classmethod
     def custom(cls, election: float = 0.0, heartbeat: float = 0.0) -> Self:
-        """Any timeouts, for experiments, which must be the same for all nodes. ``election``: the shortest time before
-        an election; all others are in proportion to it, except that of ``heartbeat``. 0: as usual."""
+        """Create timeouts without the usual limits, for experiments in which all nodes use the same ones. Everything
+        but the heartbeat interval scales with ``election``. 0 selects the default."""
         timeouts = cls()
         if election:
-            timeouts._scale(election / _ELECTION)
-            timeouts.kept = timeouts.lease
+            timeouts._scale(election / _MIN_ELECTION_SECONDS)
+            timeouts.guaranteed_lease = timeouts.lease
         timeouts.heartbeat = heartbeat or timeouts.heartbeat
         return timeouts
 
     def _scale(self, multiplier: float) -> None:
-        self._least = _ELECTION * multiplier
-        self.spread = self._least
-        """By how much the time until an election varies. It need not grow with the round trips, because one of two
-        nodes yields that ask for votes at the same time."""
+        """Set the timeouts to their defaults times ``multiplier``, and clear all measurements."""
         self._multiplier = multiplier
-        self._trips: dict[str, tuple[float, float]] = {}  # smoothed round trip and its deviation: RFC 6298 section 2
-        self._told = 0.0
-        self.lease = _LEASE * multiplier
-        """For this time, a node that has heard from a leader votes for no other. It never changes in the life of a
-        cluster, because a restarted node does not know what it has promised before."""
-        self.heartbeat = _HEARTBEAT * multiplier
-        self.hesitation = _HESITATION * multiplier
-        """A leader that has to wait for its disk for longer than this lets another node take over."""
-        self.election = self._least
+        self._min_election = _MIN_ELECTION_SECONDS * multiplier
+        self._round_trips: dict[str, tuple[float, float]] = {}  # smoothed value and deviation
+        self._leader_timeout = 0.0
+        self.election = self._min_election
+        """The election timeout without jitter."""
+        self.jitter = self._min_election
+        """The maximum random addition to the election timeout. It need not grow with the round trips, because the
+        pre-vote breaks ties."""
+        self.lease = _LEASE_SECONDS * multiplier
+        """How long a node rejects candidates after it has heard from the leader. It does not adapt, because a restarted
+        node would not know which lease it had granted."""
+        self.heartbeat = _HEARTBEAT_SECONDS * multiplier
+        self.max_disk_stall = _MAX_DISK_STALL_SECONDS * multiplier
+        """A leader that waits longer for its disk stops sending heartbeats, so that another node takes over."""
 
     @property
-    def give_up(self) -> float:
-        """A leader steps down if a majority has not answered for this time."""
+    def check_quorum(self) -> float:
+        """How long a leader waits for responses from a quorum before it steps down."""
         return self.election * 0.9
 
-    def observe(self, node: str, trip: float) -> None:
-        """Record that a message to ``node`` was answered after ``trip`` seconds."""
-        smooth, deviation = self._trips.get(node, (trip, trip / 2))
-        deviation += (abs(trip - smooth) - deviation) / 4
-        smooth += (trip - smooth) / 8
-        self._trips[node] = smooth, deviation
-        self._decide()
+    def record_round_trip(self, peer: str, seconds: float) -> None:
+        """Add a sample to ``peer``'s smoothed round trip (RFC 6298 §2), and update the election timeout."""
+        smoothed, deviation = self._round_trips.get(peer, (seconds, seconds / 2))
+        deviation += (abs(seconds - smoothed) - deviation) / 4
+        smoothed += (seconds - smoothed) / 8
+        self._round_trips[peer] = smoothed, deviation
+        self._update_election_timeout()
 
-    def learn(self, election: float) -> None:
-        """Use the election timeout that the leader has sent."""
-        self._told = election
-        self._decide()
+    def adopt_leader_timeout(self, seconds: float) -> None:
+        """Use the leader's election timeout as a lower bound for this node's."""
+        self._leader_timeout = seconds
+        self._update_election_timeout()
 
-    def begin(self, node: str) -> None:
-        """This node, ``node``, has become the leader, or has stopped leading. Its measurements of other nodes are
-        outdated."""
-        self._trips = {of: trip for of, trip in self._trips.items() if of == node}
-        self._told = 0.0
-        self._decide()
+    def reset(self, own_id: str) -> None:
+        """Discard the leader's timeout and the peers' round trips, after this node has gained or lost the leadership.
+        The samples of its own disk, recorded under ``own_id``, stay."""
+        self._round_trips = {node: estimate for node, estimate in self._round_trips.items() if node == own_id}
+        self._leader_timeout = 0.0
+        self._update_election_timeout()
 
-    def _decide(self) -> None:
-        measured = max((_ROUND_TRIPS * smooth + 4 * dev for smooth, dev in self._trips.values()), default=0.0)
-        self.election = min(max(self._least, self._told, measured), _LONGEST * self._multiplier)
+    def forget_peer(self, peer: str) -> None:
+        """Discard the round trips of a peer that has disconnected."""
+        self._round_trips.pop(peer, None)
 
-    def forget(self, node: str) -> None:
-        """``node`` is no longer a member, or is not connected."""
-        self._trips.pop(node, None)
+    def _update_election_timeout(self) -> None:
+        """Derive the election timeout from the slowest round trip and the leader's timeout, within fixed bounds."""
+        measured = max(
+            (
+                _ROUND_TRIPS_PER_ELECTION_TIMEOUT * smoothed + 4 * deviation
+                for smoothed, deviation in self._round_trips.values()
+            ),
+            default=0.0,
+        )
+        longest = max(self._min_election, self._leader_timeout, measured)
+        self.election = min(longest, _MAX_ELECTION_SECONDS * self._multiplier)

@@ -1,1 +1,2 @@
-"""The Raft log, in memory and in a write-ahead log on disk."""
+"""The Raft log: ``raft_log`` in memory, with entries encoded by ``commands``, backed by the write-ahead log ``wal``,
+whose files have the format in ``segment`` and are accessed through ``disk``."""

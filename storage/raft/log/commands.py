@@ -1,4 +1,4 @@
-"""The contents of log entries. The first byte is the kind, and the rest is msgpack. Values are ciphertext."""
+"""The commands in log entries: one byte for the kind, followed by msgpack. Values are ciphertext."""
 
 from __future__ import annotations
 
@@ -14,55 +14,59 @@ from ....framework.stored_record import from_stored
 from ..interface import Configuration, Server
 
 
-class Kind(IntEnum):
-    """0 to 2 are defined by PySyncObj, which would unpickle an entry of kind 3."""
+class EntryKind(IntEnum):
+    """The first byte of a command. PySyncObj defines 0 to 2, and 3 stays unused because it would unpickle it."""
 
     BATCH = 0
-    NOTHING = 1
+    NO_OP = 1
     CONFIGURATION = 2
-    STAGE = 4  # part of a state that is being restored; the first part has no rows
-    RESTORE = 5  # the staged state replaces the current one
-    DROP = 6  # the staged state is discarded
+    STAGE = 4  # a chunk of a snapshot that is being restored; an empty one starts the restore
+    RESTORE = 5  # the staged snapshot replaces the state machine
+    DROP = 6  # the staged snapshot is discarded
 
 
-NOTHING = bytes([Kind.NOTHING])
-RESTORE = bytes([Kind.RESTORE])
-DROP = bytes([Kind.DROP])
-LONGEST = 60 << 20
-"""Maximum size of an entry in bytes: it has to fit into a message."""
+NO_OP = bytes([EntryKind.NO_OP])
+RESTORE = bytes([EntryKind.RESTORE])
+DROP = bytes([EntryKind.DROP])
+MAX_COMMAND_BYTES = 60 << 20
+"""An entry has to fit into one message."""
 
 
-def kind(command: bytes) -> Kind:
-    """Raises StoreError."""
+def kind_of(command: bytes) -> EntryKind:
+    """Return the kind of a command. Raises StoreError if this version does not know it."""
     try:
-        return Kind(command[0])
+        return EntryKind(command[0])
     except ValueError:
         raise StoreError("a newer version of Caveau has written the log of this cluster: upgrade this node") from None
 
 
-def batch(rows: Batch, of: Kind = Kind.BATCH) -> bytes:
-    """Raises StoreError if the batch is too long."""
-    command: bytes = bytes([of]) + msgpack.packb(list(chain.from_iterable(rows.items())))
-    if len(command) > LONGEST:
-        raise StoreError(f"{len(command)} bytes at once are more than the cluster takes ({LONGEST})")
+def encode_batch(rows: Batch, kind: EntryKind = EntryKind.BATCH) -> bytes:
+    """Encode rows as a BATCH or STAGE command. Raises StoreError if it exceeds ``MAX_COMMAND_BYTES``."""
+    command: bytes = bytes([kind]) + msgpack.packb(list(chain.from_iterable(rows.items())))
+    if len(command) > MAX_COMMAND_BYTES:
+        raise StoreError(f"{len(command)} bytes at once are more than the cluster takes ({MAX_COMMAND_BYTES})")
     return command
 
 
-def rows(command: bytes) -> dict[str, bytes | None]:
+def decode_batch(command: bytes) -> dict[str, bytes | None]:
+    """Return the rows of a BATCH or STAGE command. None stands for a deletion."""
     flat = _unpack(command)
     return dict(zip(flat[::2], flat[1::2], strict=True))
 
 
-def configuration(members: Configuration) -> bytes:
-    servers = [[server.id, server.address, server.voter] for server in members.servers]
-    return bytes([Kind.CONFIGURATION]) + bytes(msgpack.packb(servers))
+def encode_configuration(configuration: Configuration) -> bytes:
+    """Encode the members as a CONFIGURATION command. The index is not included."""
+    servers = [[server.id, server.address, server.voter] for server in configuration.servers]
+    return bytes([EntryKind.CONFIGURATION]) + bytes(msgpack.packb(servers))
 
 
-def members(command: bytes, index: int) -> Configuration:
-    """``index``: index of the entry. Raises StoredByNewer."""
+def decode_configuration(command: bytes, index: int) -> Configuration:
+    """Decode the CONFIGURATION command of the entry at ``index``. Raises StoredByNewer for fields of a later
+    version."""
     return Configuration(tuple(from_stored(Server, server) for server in _unpack(command)), index)
 
 
 def _unpack(command: bytes) -> list[Any]:
+    """Parse the msgpack array that follows the kind."""
     unpacked: list[Any] = msgpack.unpackb(memoryview(command)[1:])
     return unpacked

@@ -1,5 +1,5 @@
-"""The file operations of the write-ahead log, as an interface. Tests can simulate a power failure between any two of
-them."""
+"""The file operations of the write-ahead log, behind an interface so that tests can simulate a power failure between
+any two of them."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from ....framework.errors import StoreError
 from ....framework.files import sync, sync_data
 
 _ZEROS = bytes(1 << 20)
-_NO_ROOM = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS}
-_NO_ROOM_FOR_SQLITE = {
+_DISK_FULL_ERRNOS = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS}
+_DISK_FULL_SQLITE_CODES = {
     sqlite3.SQLITE_FULL, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_SHMSIZE,
 }  # fmt: skip
 
 
-def may_pass(error: BaseException | None) -> bool:
-    """Whether an operation failed only because the disk is full or read-only. This can change, and the data on the disk
-    is intact. Any other error means that the disk cannot be trusted."""
+def is_disk_full(error: BaseException | None) -> bool:
+    """Return whether an error, or its cause, means that the disk is full or read-only. That can be temporary and leaves
+    the data intact, whereas after any other error the disk cannot be trusted."""
     while error is not None:
         if isinstance(error, OSError):
-            return error.errno in _NO_ROOM
+            return error.errno in _DISK_FULL_ERRNOS
         if isinstance(error, sqlite3.Error):
             code = getattr(error, "sqlite_errorcode", 0)
-            return code in _NO_ROOM_FOR_SQLITE or code & 0xFF == sqlite3.SQLITE_READONLY
+            return code in _DISK_FULL_SQLITE_CODES or code & 0xFF == sqlite3.SQLITE_READONLY
         error = error.__cause__
     return False
 
@@ -47,7 +47,7 @@ class File(Protocol):
 
 
 class Disk(Protocol):
-    """A directory. Its names are durable after ``sync``. All methods may raise OSError."""
+    """A directory. Created, renamed and removed names are durable after ``sync``. All methods may raise OSError."""
 
     def names(self) -> list[str]: ...
 
@@ -56,8 +56,7 @@ class Disk(Protocol):
     def open(self, name: str) -> File: ...
 
     def create(self, name: str, size: int) -> File:
-        """Create a file of zeros. They are really written, so that later syncs never have to change the file's
-        extents."""
+        """Create a file filled with zeros. They are really written, so that later syncs need not update its extents."""
         ...
 
     def rename(self, old: str, new: str) -> None: ...
@@ -69,7 +68,7 @@ class Disk(Protocol):
     def close(self) -> None: ...
 
 
-class Handle:
+class OsFile:
     """A ``File`` in the file system."""
 
     def __init__(self, descriptor: int) -> None:
@@ -91,7 +90,7 @@ class Handle:
 
 
 class Directory:
-    """A ``Disk``: a directory that is created if necessary. While it is open, only this process can use it."""
+    """A ``Disk`` in the file system, created if necessary and locked exclusively while it is open."""
 
     def __init__(self, path: Path) -> None:
         """Raises StoreError if another process is using it, and OSError."""
@@ -110,12 +109,13 @@ class Directory:
     def read(self, name: str) -> bytes:
         return (self._path / name).read_bytes()
 
-    def open(self, name: str) -> Handle:
-        return Handle(os.open(name, os.O_RDWR | os.O_CLOEXEC, dir_fd=self._descriptor))
+    def open(self, name: str) -> OsFile:
+        return OsFile(os.open(name, os.O_RDWR | os.O_CLOEXEC, dir_fd=self._descriptor))
 
-    def create(self, name: str, size: int) -> Handle:
+    def create(self, name: str, size: int) -> OsFile:
+        """Create and sync a file of ``size`` zero bytes. If that fails, the file is removed."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-        file = Handle(os.open(name, flags, 0o600, dir_fd=self._descriptor))
+        file = OsFile(os.open(name, flags, 0o600, dir_fd=self._descriptor))
         try:
             for offset in range(0, size, len(_ZEROS)):
                 file.write(_ZEROS[: size - offset], offset)

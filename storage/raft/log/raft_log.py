@@ -1,213 +1,210 @@
-"""The log of a node. The write-ahead log contains all of it; the entries that other nodes may still need are also in
-memory.
-
-PySyncObj uses this class as its journal, so some methods have that library's names.
-"""
+"""A node's persistent state (figure 2): its log, its current term and its vote. The entries that are not compacted are
+in memory, and every change is also queued in the write-ahead log."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
 from threading import Condition
-from typing import overload
 
 from ....framework.errors import StoreError
 from ..interface import Configuration
 from . import commands
-from .commands import Kind
+from .commands import EntryKind
 from .wal import Entry, Wal
 
+_ENTRY_OVERHEAD_BYTES = 32  # allowance for the index, the term and the framing in a message
 
-class Log:
-    """The log is never empty: its first entry represents everything before it."""
+
+class RaftLog:
+    """The log is never empty: its first entry is already applied, and stands for everything before it."""
 
     def __init__(
-        self, wal: Wal, entries: Sequence[Entry], term: int, vote: str | None, applied: int, committed: Configuration
+        self,
+        wal: Wal,
+        entries: Sequence[Entry],
+        current_term: int,
+        voted_for: str | None,
+        last_applied: int,
+        applied_configuration: Configuration,
     ) -> None:
-        """``committed``: the members at the entry ``applied``."""
         self.wal = wal
-        self._entries = list(entries)
-        self._term, self._vote = term, vote
-        self.promising = False  # nothing may be sent until the log is on disk; reset after a flush
-        self.dirty = False  # something was added that no flush includes yet
-        self.on_disk = entries[-1].idx if entries else 0  # the last entry that this node will still have after a crash
-        self._asked = self._written = 0  # numbers of flushes
-        self._error: BaseException | None = None  # of a flush
-        self._progress = Condition()  # for the three above
-        self._applied = applied
-        self.size = sum(len(entry.command) for entry in entries)  # bytes
-        self._members = [committed]
+        self.entries = list(entries)
+        """Read-only for other classes."""
+        self.current_term, self.voted_for = current_term, voted_for
+        self.last_applied = last_applied
+        """The last entry that is applied and reported to the listener. The state machine may be further ahead, on
+        another thread."""
+        self.size_bytes = sum(len(entry.command) for entry in entries)
+        self.dirty = False
+        """There are changes that no flush covers yet."""
+        self.must_sync_before_sending = False
+        """The term, the vote or a configuration change is not durable, so even a leader's messages have to wait."""
+        self.durable_index = entries[-1].index if entries else 0
+        """The last entry that survives a crash."""
+        self._flushes_requested = self._flushes_completed = 0
+        self._flush_error: BaseException | None = None
+        self._flush_progress = Condition()  # guards the results of a flush
+        self._configurations = [applied_configuration]  # followed by those of later entries
         for entry in entries:
-            self._note(entry)
+            self._track_configuration(entry)
 
-    # What there is
-
-    @property
-    def first(self) -> int:
-        return self._entries[0].idx
+    # Reading
 
     @property
-    def last(self) -> int:
-        return self._entries[-1].idx
+    def first_index(self) -> int:
+        return self.entries[0].index
 
     @property
-    def members(self) -> Configuration:
-        """The newest members, committed or not. They are in force as soon as the entry exists (section 4.1 of the Raft
-        dissertation)."""
-        return self._members[-1]
+    def last_index(self) -> int:
+        return self.entries[-1].index
 
     @property
-    def agreed(self) -> Configuration:
-        """The newest members that are committed and applied here."""
-        return self._members[0]
+    def last_term(self) -> int:
+        return self.entries[-1].term
 
-    def term(self, index: int) -> int | None:
-        """The term of the entry at ``index``; None if the log does not contain it."""
-        at = index - self._entries[0].idx
-        return self._entries[at].term if 0 <= at < len(self._entries) else None
+    @property
+    def configuration(self) -> Configuration:
+        """The latest configuration. It takes effect as soon as it is in the log, committed or not (dissertation
+        §4.1)."""
+        return self._configurations[-1]
 
-    def part(self, start: int, size: int) -> list[Entry]:
-        """The entries from ``start`` on: one, and as many more as fit into ``size`` bytes."""
-        found: list[Entry] = []
-        for at in range(start - self._entries[0].idx, len(self._entries)):
-            entry = self._entries[at]
-            size -= len(entry.command) + 32
-            if size < 0 and found:
+    @property
+    def applied_configuration(self) -> Configuration:
+        """The latest configuration that is committed and applied on this node."""
+        return self._configurations[0]
+
+    def term_at(self, index: int) -> int | None:
+        """Return the term of the entry at ``index``, or None if it is compacted or beyond the end of the log."""
+        position = index - self.entries[0].index
+        return self.entries[position].term if 0 <= position < len(self.entries) else None
+
+    def entry_at(self, index: int) -> Entry:
+        """Return the entry at ``index``, which must be in the log."""
+        return self.entries[index - self.entries[0].index]
+
+    def entries_between(self, first_index: int, last_index: int) -> list[Entry]:
+        """Return the entries from ``first_index`` to ``last_index``, inclusive."""
+        base = self.entries[0].index
+        return self.entries[first_index - base : last_index + 1 - base]
+
+    def entries_from(self, first_index: int, max_bytes: int) -> list[Entry]:
+        """Return as many entries from ``first_index`` on as fit into ``max_bytes``, but at least one, if any."""
+        selected: list[Entry] = []
+        for position in range(first_index - self.entries[0].index, len(self.entries)):
+            entry = self.entries[position]
+            max_bytes -= len(entry.command) + _ENTRY_OVERHEAD_BYTES
+            if max_bytes < 0 and selected:
                 break
-            found.append(entry)
-        return found
+            selected.append(entry)
+        return selected
 
-    @overload
-    def __getitem__(self, at: int) -> Entry: ...
+    # Changes, which become durable with the next flush
 
-    @overload
-    def __getitem__(self, at: slice) -> list[Entry]: ...
+    def save_term_and_vote(self, term: int, voted_for: str | None) -> None:
+        """Record the term and the vote. If they have changed, messages are held back until they are durable."""
+        if (term, voted_for) != (self.current_term, self.voted_for):
+            self.current_term, self.voted_for = term, voted_for
+            self.dirty = self.must_sync_before_sending = True
+            self.wal.save_vote(term, voted_for or "")
 
-    def __getitem__(self, at: int | slice) -> Entry | list[Entry]:
-        return self._entries[at]
-
-    def __len__(self) -> int:
-        return len(self._entries)
-
-    # Changing it
-
-    def add(self, command: bytes, index: int, term: int) -> None:
+    def append(self, command: bytes, index: int, term: int) -> None:
+        """Append an entry. If it contains a configuration, that takes effect immediately."""
         entry = Entry(command, index, term)
         self.dirty = True
         self.wal.append(entry)
-        self._entries.append(entry)
-        self.size += len(command)
-        self._note(entry)
+        self.entries.append(entry)
+        self.size_bytes += len(command)
+        self._track_configuration(entry)
 
-    def deleteEntriesFrom(self, at: int) -> None:
-        """Remove the entries from position ``at`` on. On disk, the entries that replace them show this. Only a
-        replacement removes entries."""
-        gone = self._entries[at:]
-        del self._entries[at:]
-        self.on_disk = min(self.on_disk, self.last)
-        self.size -= sum(len(entry.command) for entry in gone)
-        while gone and len(self._members) > 1 and self._members[-1].index >= gone[0].idx:
-            self._members.pop()
+    def truncate_from(self, index: int) -> None:
+        """Remove the entries from ``index`` on, and revert their configurations. The caller must append a replacement,
+        because the write-ahead log records a truncation only as an entry that overwrites an earlier one."""
+        position = index - self.first_index
+        removed = self.entries[position:]
+        del self.entries[position:]
+        self.durable_index = min(self.durable_index, self.last_index)
+        self.size_bytes -= sum(len(entry.command) for entry in removed)
+        while removed and len(self._configurations) > 1 and self._configurations[-1].index >= index:
+            self._configurations.pop()
 
-    def compact(self, keep: int) -> None:
-        """Drop the entries before ``keep`` from memory, and with the next flush from the disk."""
-        at = min(keep - self.first, len(self._entries) - 1)
-        if at <= 0:
+    def compact(self, first_index: int) -> None:
+        """Drop the entries before ``first_index``, but never the last entry. The next flush frees their segments."""
+        count = min(first_index - self.first_index, len(self.entries) - 1)
+        if count <= 0:
             return
-        self.size -= sum(len(entry.command) for entry in self._entries[:at])
-        del self._entries[:at]
+        self.size_bytes -= sum(len(entry.command) for entry in self.entries[:count])
+        del self.entries[:count]
 
-    def begin(self, index: int, term: int, committed: Configuration) -> None:
-        """The log now starts with the state at ``index``."""
-        entry = Entry(commands.NOTHING, index, term)
+    def reset(self, index: int, term: int, configuration: Configuration) -> None:
+        """Replace the whole log with one no-op entry that stands for a state machine at ``index``."""
+        entry = Entry(commands.NO_OP, index, term)
         self.dirty = True
-        self.on_disk = index  # with that state
-        self.wal.begin(entry)
-        self._entries = [entry]
-        self.size = len(entry.command)
-        self._members = [committed]
+        self.durable_index = index  # the state machine is durable, and recovery repeats this reset if necessary
+        self.wal.reset(entry)
+        self.entries = [entry]
+        self.size_bytes = len(entry.command)
+        self._configurations = [configuration]
 
-    def committed(self, members: Configuration) -> None:
-        """Record that these members are committed."""
-        self._members = [members, *(other for other in self._members if other.index > members.index)]
+    def mark_configuration_applied(self, configuration: Configuration) -> None:
+        """Record that ``configuration`` is applied, and forget the earlier ones."""
+        later = (other for other in self._configurations if other.index > configuration.index)
+        self._configurations = [configuration, *later]
 
-    def _note(self, entry: Entry) -> None:
-        if entry.command[0] == Kind.CONFIGURATION and entry.idx > self._members[0].index:
-            self._members.append(commands.members(entry.command, entry.idx))
+    def _track_configuration(self, entry: Entry) -> None:
+        """Make the configuration in ``entry`` the latest one, if it has one that is not applied yet."""
+        if entry.command[0] == EntryKind.CONFIGURATION and entry.index > self._configurations[0].index:
+            self._configurations.append(commands.decode_configuration(entry.command, entry.index))
 
-    # On disk
+    # Durability
 
-    def flushing(self) -> Callable[[], None]:
-        """Return a function that writes to disk what was added until now. It can run on a thread, after the functions
-        of earlier calls. Raises StoreError."""
-        self._asked += 1
+    def prepare_flush(self) -> Callable[[], None]:
+        """Return a function that makes all changes so far durable, or raises StoreError. It may run on another thread,
+        but only after the functions from earlier calls."""
+        self._flushes_requested += 1
         self.dirty = False
-        return partial(self._flush, self._asked, self.first, self.last)
+        return partial(self._flush, self._flushes_requested, self.first_index, self.last_index)
 
-    def _flush(self, number: int, first: int, last: int) -> None:
+    def _flush(self, flush_number: int, first_index: int, last_index: int) -> None:
+        """Sync the write-ahead log, free its segments before ``first_index``, and publish ``last_index`` as durable."""
         try:
             self.wal.flush()
-            self.wal.compact(first)
+            self.wal.compact(first_index)
         except BaseException as error:
-            self._reach(self._written, self.on_disk, error)
+            self._publish_flush(self._flushes_completed, self.durable_index, error)
             raise
-        self._reach(number, last)
+        self._publish_flush(flush_number, last_index)
 
     def close(self) -> None:
-        """Write everything to disk, and close the write-ahead log. Raises StoreError."""
+        """Flush and close the write-ahead log. Raises StoreError."""
         try:
             self.wal.close()
         except BaseException as error:
-            self._reach(self._written, self.on_disk, error)
+            self._publish_flush(self._flushes_completed, self.durable_index, error)
             raise
-        if self._error is None:
-            self._reach(self._asked, self.last)
+        if self._flush_error is None:
+            self._publish_flush(self._flushes_requested, self.last_index)
 
-    def _reach(self, written: int, on_disk: int, error: BaseException | None = None) -> None:
-        with self._progress:
-            self._written, self.on_disk, self._error = written, on_disk, error
-            self._progress.notify_all()
-
-    @property
-    def flushes(self) -> bool:
-        """Whether a function of ``flushing`` has not ended yet."""
-        return self._written != self._asked
+    def _publish_flush(self, completed: int, durable_index: int, error: BaseException | None = None) -> None:
+        """Record the result of a flush, and wake the threads in ``wait_until_durable``."""
+        with self._flush_progress:
+            self._flushes_completed, self.durable_index, self._flush_error = completed, durable_index, error
+            self._flush_progress.notify_all()
 
     @property
-    def written(self) -> bool:
-        """Whether everything is on disk."""
-        return not (self.dirty or self.flushes)
+    def flush_in_progress(self) -> bool:
+        """Whether a function from ``prepare_flush`` has not completed yet."""
+        return self._flushes_completed != self._flushes_requested
 
-    def wait_for(self, index: int) -> None:
-        """Wait until the entry ``index`` is on disk. Must not be called on the event loop. Raises StoreError."""
-        with self._progress:
-            self._progress.wait_for(lambda: self._error is not None or self.on_disk >= index)
-            if self.on_disk < index:
-                raise StoreError(str(self._error)) from self._error
+    @property
+    def is_durable(self) -> bool:
+        """Whether all changes are on disk."""
+        return not (self.dirty or self.flush_in_progress)
 
-    # What PySyncObj asks of a journal
-
-    def setCurrentTerm(self, term: int, vote: str | None) -> None:
-        if (term, vote) != (self._term, self._vote):
-            self._term, self._vote = term, vote
-            self.dirty = True
-            self.wal.vote(term, vote or "")
-            self.promising = True
-
-    def getCurrentTerm(self) -> int:
-        return self._term
-
-    def getVotedForNodeId(self) -> str | None:
-        return self._vote
-
-    def setRaftCommitIndex(self, index: int) -> None:
-        """Not stored. After a restart, the applied index is known to be committed, and the leader reports the rest."""
-
-    def getRaftCommitIndex(self) -> int:
-        return self._applied
-
-    def onOneSecondTimer(self) -> None:
-        """Nothing to do."""
-
-    def _destroy(self) -> None:
-        """Nothing to do: whoever opened the write-ahead log also closes it."""
+    def wait_until_durable(self, index: int) -> None:
+        """Block until the entry at ``index`` is on disk. Raises StoreError if a flush has failed. Must not be called on
+        the event loop."""
+        with self._flush_progress:
+            self._flush_progress.wait_for(lambda: self._flush_error is not None or self.durable_index >= index)
+            if self.durable_index < index:
+                raise StoreError(str(self._flush_error)) from self._flush_error

@@ -1,11 +1,11 @@
-"""The format of one file of the write-ahead log: a header, followed by records that each authenticate all previous
-ones.
+"""The format of a segment, one file of the write-ahead log: a header followed by checksummed records.
 
-A record has two checksums. The first covers only its head and starts with the number of the segment. It makes it
-possible to find records next to damaged data, and excludes records from an earlier use of the file. The second is a
-chain over everything before it, across segments. Each record also says how much of the segment was known to be on disk
-when it was written. Damage before that point affects promised data. Damage after the last such point is the end of a
-batch that a power failure interrupted.
+A record has two CRC-32 checksums. The first covers only its header and is seeded with the segment's number. It finds
+records beyond damaged data, and excludes those from an earlier use of the file. The second is a chain over all previous
+records, across segments.
+
+Each record also states how much of the segment was durable when it was written. Damage before such an offset is
+corruption of acknowledged data. Damage after the last one is a torn write, which a power failure interrupted.
 """
 
 from __future__ import annotations
@@ -17,16 +17,17 @@ from typing import NamedTuple
 from zlib import crc32
 
 _MAGIC = b"CAVEWAL\x01"
-_HEADER = struct.Struct("<8sQII")  # magic, number, chain before the first record, checksum of these
-_HEAD = struct.Struct("<IIIIIQQ")  # checksum of the following fields, chain, length, kind, durable, index, term
-_SUMMED = struct.Struct("<IIIIQQ")
-_COVERED = struct.Struct("<IIIQQ")
+_SEGMENT_HEADER = struct.Struct("<8sQII")  # magic, number, chain before the first record, checksum of these
+# Header checksum, chain, payload length, kind, durable offset, index, term
+_RECORD_HEADER = struct.Struct("<IIIIIQQ")
+_CHECKSUMMED_FIELDS = struct.Struct("<IIIIQQ")
+_CHAINED_FIELDS = struct.Struct("<IIIQQ")
 
-HEADER_SIZE = _HEADER.size
-HEAD_SIZE = _HEAD.size
+SEGMENT_HEADER_BYTES = _SEGMENT_HEADER.size
+RECORD_HEADER_BYTES = _RECORD_HEADER.size
 
 
-class Kind(IntEnum):
+class RecordKind(IntEnum):
     ENTRY = 1  # log entry; replaces any entry with the same index and all later ones
     BASE = 2  # an entry with which the log starts again
     VOTE = 3  # the current term; the payload is the node for which this node voted in it
@@ -34,92 +35,99 @@ class Kind(IntEnum):
     END = 5  # the log was closed properly here
 
 
-_KINDS = {kind.value: struct.pack("<I", kind) for kind in Kind}
-_KIND_AT = 12  # position of the kind in a head
+_KIND_BYTES = {kind.value: struct.pack("<I", kind) for kind in RecordKind}
+_KIND_OFFSET = 12  # within a record header
 _ZEROS = bytes(1 << 16)
 
 
 class Record(NamedTuple):
-    kind: Kind
-    idx: int
+    kind: RecordKind
+    index: int  # type: ignore[assignment]  # shadows tuple.index
     term: int
     payload: bytes
 
 
-def header(number: int, chain: int) -> bytes:
-    start = _HEADER.pack(_MAGIC, number, chain, 0)[:-4]
+def encode_header(number: int, chain: int) -> bytes:
+    """Encode the header of segment ``number``, whose checksum chain continues from ``chain``."""
+    start = _SEGMENT_HEADER.pack(_MAGIC, number, chain, 0)[:-4]
     return start + struct.pack("<I", crc32(start))
 
 
 def parse_header(data: bytes, number: int) -> int:
-    """Return the chain before the first record. Raises ValueError."""
-    if len(data) < HEADER_SIZE:
+    """Validate the header of segment ``number``, and return the checksum chain before its first record. Raises
+    ValueError."""
+    if len(data) < SEGMENT_HEADER_BYTES:
         raise ValueError("it is cut short")
-    magic, found, chain, checksum = _HEADER.unpack_from(data)
-    if magic != _MAGIC or checksum != crc32(data[: HEADER_SIZE - 4]):
+    magic, stored_number, chain, checksum = _SEGMENT_HEADER.unpack_from(data)
+    if magic != _MAGIC or checksum != crc32(data[: SEGMENT_HEADER_BYTES - 4]):
         raise ValueError("its header is damaged")
-    if found != number:
-        raise ValueError(f"it is number {found:x} under another name")
+    if stored_number != number:
+        raise ValueError(f"it is number {stored_number:x} under another name")
     return int(chain)
 
 
-def encode(record: Record, number: int, chain: int, durable: int) -> tuple[bytes, int]:
-    """Encode ``record`` for segment ``number``. Returns its bytes and the new chain."""
+def encode_record(record: Record, number: int, chain: int, durable_offset: int) -> tuple[bytes, int]:
+    """Encode ``record`` for segment ``number``, which is synced up to ``durable_offset``. Returns its bytes and the new
+    checksum chain."""
     kind, index, term, payload = record
-    chain = crc32(payload, crc32(_COVERED.pack(len(payload), kind, durable, index, term), chain))
-    summed = _SUMMED.pack(chain, len(payload), kind, durable, index, term)
-    return struct.pack("<I", crc32(summed, number & 0xFFFFFFFF)) + summed + payload, chain
+    chain = crc32(payload, crc32(_CHAINED_FIELDS.pack(len(payload), kind, durable_offset, index, term), chain))
+    fields = _CHECKSUMMED_FIELDS.pack(chain, len(payload), kind, durable_offset, index, term)
+    return struct.pack("<I", crc32(fields, number & 0xFFFFFFFF)) + fields + payload, chain
 
 
-class Reader:
-    """Reads the records of a segment in order. Afterwards, its attributes describe the end."""
+class SegmentReader:
+    """Iterates over the valid records of a segment. Afterwards, its attributes describe how the segment ends."""
 
     def __init__(self, data: bytes, number: int) -> None:
         """Raises ValueError if the header is wrong."""
         self._data = data
         self._seed = number & 0xFFFFFFFF
         self.chain = parse_header(data, number)
-        self.offset = HEADER_SIZE  # position of the next record
+        self.offset = SEGMENT_HEADER_BYTES  # position of the next record
         self.torn = False  # there are records further on that do not follow the last one
         self.damaged = False  # and one of them shows that the missing data had been on disk
 
     def __iter__(self) -> Iterator[Record]:
+        """Yield records up to the first invalid one, then set ``torn`` and ``damaged`` from what follows it."""
         data = self._data
-        while (head := self._head(self.offset)) is not None:
-            _, chain, length, kind, durable, index, term = head
-            start = self.offset + HEAD_SIZE
+        while (header := self._parse_record_header(self.offset)) is not None:
+            _, chain, length, kind, durable_offset, index, term = header
+            start = self.offset + RECORD_HEADER_BYTES
             payload = data[start : start + length]
-            covered = _COVERED.pack(length, kind, durable, index, term)
-            if len(payload) != length or crc32(payload, crc32(covered, self.chain)) != chain:
+            chained_fields = _CHAINED_FIELDS.pack(length, kind, durable_offset, index, term)
+            if len(payload) != length or crc32(payload, crc32(chained_fields, self.chain)) != chain:
                 break
             self.offset, self.chain = start + length, chain
-            yield Record(Kind(kind), index, term, payload)
-        for mark in self._later():
+            yield Record(RecordKind(kind), index, term, payload)
+        for durable_offset in self._durable_offsets_after_end():
             self.torn = True
-            self.damaged = self.damaged or mark > self.offset
+            self.damaged = self.damaged or durable_offset > self.offset
 
-    def _head(self, offset: int) -> tuple[int, int, int, int, int, int, int] | None:
-        """The head of a record at ``offset``, or None if there is no valid head of this segment."""
-        if offset + HEAD_SIZE > len(self._data):
+    def _parse_record_header(self, offset: int) -> tuple[int, int, int, int, int, int, int] | None:
+        """Return the fields of the record header at ``offset``, or None if there is no valid one of this segment."""
+        if offset + RECORD_HEADER_BYTES > len(self._data):
             return None
-        head: tuple[int, int, int, int, int, int, int] = _HEAD.unpack_from(self._data, offset)
-        if head[0] != crc32(self._data[offset + 4 : offset + HEAD_SIZE], self._seed) or head[3] not in _KINDS:
+        header: tuple[int, int, int, int, int, int, int] = _RECORD_HEADER.unpack_from(self._data, offset)
+        if (
+            header[0] != crc32(self._data[offset + 4 : offset + RECORD_HEADER_BYTES], self._seed)
+            or header[3] not in _KIND_BYTES
+        ):
             return None
-        return head
+        return header
 
-    def _later(self) -> Iterator[int]:
-        """For each record found beyond the end: how much of the segment was durable when it was written."""
+    def _durable_offsets_after_end(self) -> Iterator[int]:
+        """Search for record headers beyond the last valid record, and yield the durable offset that each one states."""
         end = self._end_of_data() + 3  # a kind is four bytes, and the last three of them are zero
-        for kind in _KINDS.values():
-            at = self._data.find(kind, self.offset + _KIND_AT, end)
-            while at >= 0:
-                head = self._head(at - _KIND_AT)
-                if head is not None:
-                    yield head[4]
-                at = self._data.find(kind, at + 1, end)
+        for kind in _KIND_BYTES.values():
+            position = self._data.find(kind, self.offset + _KIND_OFFSET, end)
+            while position >= 0:
+                header = self._parse_record_header(position - _KIND_OFFSET)
+                if header is not None:
+                    yield header[4]
+                position = self._data.find(kind, position + 1, end)
 
     def _end_of_data(self) -> int:
-        """Where the zeros begin that fill a new segment. A search through them would take most of a server's start."""
+        """Return roughly where the trailing zeros begin. Searching them for records would dominate the startup time."""
         end = len(self._data)
         while end > self.offset and self._data.endswith(_ZEROS, self.offset, end):
             end -= len(_ZEROS)

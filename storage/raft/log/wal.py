@@ -1,13 +1,11 @@
-"""The write-ahead log on disk: a sequence of files, called segments, with records. One ``fdatasync`` makes everything
-durable that was appended before.
+"""The write-ahead log (WAL): records in a sequence of files called segments. One ``fdatasync`` makes everything durable
+that was appended before it.
 
-Raft only works if a node never forgets what it has told the others: which entries it has stored, and for whom it has
-voted. All of this is written to the log and synced before it is told. When the log is opened, it is checked. If the
-last write was interrupted, its incomplete records are removed; nobody was told about them. Any other damage is an
-error, because the missing records may be ones that the other nodes rely on.
+Raft is safe only if a node never forgets the entries that it has acknowledged and the votes that it has cast. At
+startup, a torn write at the end is truncated, because it was never acknowledged. Any other damage is an error, because
+other nodes may rely on the missing records.
 
-Segments whose entries are no longer needed are deleted or reused, see ``compact``. The log therefore does not grow
-forever.
+Segments whose entries are compacted are deleted or recycled.
 """
 
 from __future__ import annotations
@@ -21,20 +19,28 @@ from typing import NamedTuple
 from ....framework.errors import StoreError
 from ....framework.records import dataclass
 from .disk import Disk, File
-from .segment import HEAD_SIZE, HEADER_SIZE, Kind, Reader, Record, encode, header
+from .segment import (
+    RECORD_HEADER_BYTES,
+    SEGMENT_HEADER_BYTES,
+    Record,
+    RecordKind,
+    SegmentReader,
+    encode_header,
+    encode_record,
+)
 
 _log = logging.getLogger(__name__)
 
-SEGMENT = 8 << 20
-"""Size of a segment in bytes. A longer entry gets a segment of its own."""
+SEGMENT_BYTES = 8 << 20
+"""A larger entry gets a segment of its own."""
 
-_SPARES = ("spare", "spare2", "spare3")
-"""Files of segments that are no longer needed. The next segments overwrite them, which is cheaper than to create new
-files: these must be filled with zeros first."""
-_MAKING = ("making", "preparing")  # new files that are being filled: for a write that waits, and in advance
-_RETIRED = ("retired", "retired2", "retired3")
-"""Files that will become spare ones as soon as their renaming is durable. Otherwise, a power failure could bring back
-their old names, after they have been overwritten."""
+_SPARE_NAMES = ("spare", "spare2", "spare3")
+"""Files for the next segments. Overwriting an obsolete segment is cheaper than filling a new file with zeros."""
+_CREATING_NAME = "making"  # a new file that a flush is waiting for
+_PREALLOCATING_NAME = "preparing"  # a new file that is filled in advance
+_RETIRED_NAMES = ("retired", "retired2", "retired3")
+"""Obsolete segments that become spares once their renaming is durable. Otherwise, a power failure could bring back an
+old name for a file that was already overwritten."""
 _SUFFIX = ".wal"
 
 
@@ -42,132 +48,131 @@ class Entry(NamedTuple):
     """A log entry, with the fields in PySyncObj's order."""
 
     command: bytes
-    idx: int
+    index: int  # type: ignore[assignment]  # shadows tuple.index
     term: int
 
 
 @dataclass(slots=True)
 class Recovered:
-    """The contents of the log at start."""
+    """The contents of the WAL at startup."""
 
     entries: list[Entry]
     term: int = 0
-    vote: str = ""
+    voted_for: str = ""
     torn: bool = False  # the last write had been interrupted, and its incomplete records were removed
 
 
 @dataclass(slots=True)
-class Flush:
-    """Duration of the last flush, in seconds."""
+class FlushTimings:
+    """The durations of the two phases of a flush."""
 
-    write: float = 0.0
-    sync: float = 0.0
+    write_seconds: float = 0.0
+    sync_seconds: float = 0.0
 
 
 class Wal:
-    """Call ``append``, ``begin`` or ``vote``, then ``flush``, and only then tell other nodes. These three can be called
-    while another thread does the rest."""
+    """``append``, ``reset`` and ``save_vote`` only queue records, and are safe while another thread runs ``flush``."""
 
     def __init__(
         self,
         disk: Disk,
-        segment: int = SEGMENT,
-        later: Callable[[Callable[[], None]], None] | None = None,
+        segment_bytes: int = SEGMENT_BYTES,
+        run_later: Callable[[Callable[[], None]], None] | None = None,
         clock: Callable[[], float] = perf_counter,
     ) -> None:
-        """``segment``: size of a segment in bytes. ``later``: runs functions in the background, one after another, for
-        example to prepare the next segment."""
+        """``run_later`` runs maintenance functions in the background, one at a time. By default they run inline."""
         self._disk = disk
-        self._segment = segment
+        self._segment_bytes = segment_bytes
         self._clock = clock
-        self._later = later or (lambda prepare: prepare())
+        self._run_later = run_later or (lambda prepare: prepare())
         self._file: File | None = None
-        self._number = 0
+        self._segment_number = 0
         self._offset = 0  # position of the next record
-        self._durable = 0  # everything before this position is on disk
+        self._durable_offset = 0  # everything before this position is on disk
         self._chain = 0  # checksum of everything up to the last record, see ``segment.py``
-        self._vote = Record(Kind.VOTE, 0, 0, b"")  # the last vote, with which every segment begins
-        self._waiting: deque[Record] = deque()
-        self._runs: list[tuple[int, int]] = []  # index of an entry, and the segment that has the entries from there on
-        self._numbers: list[int] = []  # of the segments that are needed
-        self._unneeded: deque[int] = deque()  # numbers of the segments that can be removed
+        self._vote = Record(RecordKind.VOTE, 0, 0, b"")  # the last vote, with which every segment begins
+        self._queue: deque[Record] = deque()
+        self._runs: list[tuple[int, int]] = []  # first index and segment number of each run of entries
+        self._segment_numbers: list[int] = []  # of the segments in use
+        self._obsolete_segments: deque[int] = deque()
         self._removing = False
-        self._preparing = False
-        self._prepared = 0  # the segment for which a successor was already prepared
-        self._broken: OSError | None = None
-        self.last = Flush()
+        self._preallocating = False
+        self._preallocated_after = 0  # the last segment whose successor was considered
+        self._write_error: OSError | None = None
+        self.last_flush = FlushTimings()
 
     @property
     def dirty(self) -> bool:
-        """Whether any appended records are not on disk yet."""
-        return bool(self._waiting)
+        """Whether any records are queued."""
+        return bool(self._queue)
 
     @property
     def segments(self) -> int:
-        return len(self._numbers)
+        """The number of segments in use."""
+        return len(self._segment_numbers)
 
     # Writing
 
     def append(self, entry: Entry) -> None:
-        """Append an entry. Its index is at most one higher than the last. It replaces the entry with the same index and
-        all later ones."""
-        self._add(Record(Kind.ENTRY, entry.idx, entry.term, entry.command))
+        """Queue an entry, whose index is at most one above the last. It replaces any entries from that index on."""
+        self._enqueue(Record(RecordKind.ENTRY, entry.index, entry.term, entry.command))
 
-    def begin(self, entry: Entry) -> None:
-        """Replace the whole log with this entry."""
-        self._add(Record(Kind.BASE, entry.idx, entry.term, entry.command))
+    def reset(self, entry: Entry) -> None:
+        """Queue a record that replaces the whole log with this entry."""
+        self._enqueue(Record(RecordKind.BASE, entry.index, entry.term, entry.command))
 
-    def vote(self, term: int, vote: str) -> None:
-        self._add(Record(Kind.VOTE, 0, term, vote.encode()))
+    def save_vote(self, term: int, voted_for: str) -> None:
+        """Queue the current term and the vote in it, which is empty if the node has not voted."""
+        self._enqueue(Record(RecordKind.VOTE, 0, term, voted_for.encode()))
 
     def flush(self) -> None:
-        """Write all appended records to disk. Raises StoreError. After an error, every further call fails too."""
-        self._check()
-        if not self._waiting and self._durable == self._offset:
+        """Write and sync the queued records. Raises StoreError, and after one failure does so on every call."""
+        self._raise_if_failed()
+        if not self._queue and self._durable_offset == self._offset:
             return  # an earlier flush has included everything
-        began = synced = self._clock()
+        started_at = written_at = self._clock()
         try:
-            self._write()
-            synced = self._clock()
+            self._write_queued()
+            written_at = self._clock()
             self._sync()
         except OSError as error:
             # Linux reports a failed sync only once. The next one could succeed although data was lost.
-            self._broken = error
-            self._check()
-        self.last = Flush(synced - began, self._clock() - synced)
+            self._write_error = error
+            self._raise_if_failed()
+        self.last_flush = FlushTimings(written_at - started_at, self._clock() - written_at)
 
-    def _check(self) -> None:
-        """Raise StoreError if a flush has failed. Its cause tells whether the disk is only full."""
-        if (error := self._broken) is not None:
+    def _raise_if_failed(self) -> None:
+        """Raise StoreError if a flush has failed. Its cause shows whether the disk is merely full."""
+        if (error := self._write_error) is not None:
             raise StoreError(f"the log of the cluster cannot be written: {error.strerror or error}") from error
 
-    def compact(self, keep: int) -> None:
-        """Remove the segments that only contain entries before the index ``keep``, in the background."""
-        start = max((i for i, run in enumerate(self._runs) if run[0] <= keep), default=0)
+    def compact(self, first_index: int) -> None:
+        """Remove the segments that contain only entries before ``first_index``, in the background."""
+        start = max((position for position, run in enumerate(self._runs) if run[0] <= first_index), default=0)
         del self._runs[:start]
         if not self._runs:
             return
-        while self._numbers[0] < self._runs[0][1]:
-            self._unneeded.append(self._numbers.pop(0))
-        if self._unneeded and not self._removing:
+        while self._segment_numbers[0] < self._runs[0][1]:
+            self._obsolete_segments.append(self._segment_numbers.pop(0))
+        if self._obsolete_segments and not self._removing:
             self._removing = True
-            self._later(self._remove)
+            self._run_later(self._remove_obsolete)
 
-    def _remove(self) -> None:
-        """Delete or reuse the segments that are not needed, the oldest first. If this is interrupted, no segment is
-        missing between two others, which would count as damage."""
+    def _remove_obsolete(self) -> None:
+        """Delete or recycle the obsolete segments. The oldest goes first, so that an interruption leaves no gap, which
+        would look like corruption. Errors are only logged."""
         try:
             names = self._disk.names()
-            free = [name for name in _SPARES[self._preparing :] if name not in names]
+            free_names = [name for name in _SPARE_NAMES[self._preallocating :] if name not in names]
             retired: list[tuple[str, str]] = []
-            while self._unneeded:
-                name = _name(self._unneeded[0])
-                if free and self._recyclable(name):
-                    retired.append((_RETIRED[len(retired)], free.pop()))
+            while self._obsolete_segments:
+                name = _segment_name(self._obsolete_segments[0])
+                if free_names and self._is_recyclable(name):
+                    retired.append((_RETIRED_NAMES[len(retired)], free_names.pop()))
                     self._disk.rename(name, retired[-1][0])
                 else:
                     self._disk.remove(name)
-                self._unneeded.popleft()
+                self._obsolete_segments.popleft()
             self._disk.sync()
             for name, spare in retired:
                 self._disk.rename(name, spare)
@@ -176,115 +181,131 @@ class Wal:
         finally:
             self._removing = False
 
-    def _recyclable(self, name: str) -> bool:
+    def _is_recyclable(self, name: str) -> bool:
         """Whether a segment has the normal size, and was not enlarged for a long entry."""
         file = self._disk.open(name)
         file.close()
-        return file.size == self._segment
+        return file.size == self._segment_bytes
 
     def close(self) -> None:
-        """Write all appended records and close the log properly."""
+        """Flush the queued records with an END record, unless a flush has failed, and close the file."""
         if self._file is None:
             return
         try:
-            if self._broken is None:
-                self._add(Record(Kind.END, 0, 0, b""))
+            if self._write_error is None:
+                self._enqueue(Record(RecordKind.END, 0, 0, b""))
                 self.flush()
         finally:
             file, self._file = self._file, None  # the flush may have switched to another file
             file.close()
 
-    def _add(self, record: Record) -> None:
-        self._waiting.append(record)
+    def _enqueue(self, record: Record) -> None:
+        self._queue.append(record)
 
-    def _write(self) -> None:
-        pieces: list[bytes] = []
-        at = self._offset
-        while self._waiting:
-            record = self._waiting.popleft()
-            need = HEAD_SIZE + len(record.payload)
-            if at + need + HEAD_SIZE > self._opened().size:  # there must also be room for the last record, ``NEXT``
-                self._put(pieces, at)
-                self._turn(need)
-                piece, self._chain = encode(self._vote, self._number, self._chain, self._durable)
-                pieces, at = [piece], self._offset + len(piece)
-            piece, self._chain = encode(record, self._number, self._chain, self._durable)
-            pieces.append(piece)
-            at += len(piece)
-            self._place(record)
-        self._put(pieces, at)
+    def _write_queued(self) -> None:
+        """Encode and write the queued records without syncing, and roll over to a new segment whenever one is full."""
+        encoded_records: list[bytes] = []
+        offset = self._offset
+        while self._queue:
+            record = self._queue.popleft()
+            record_bytes = RECORD_HEADER_BYTES + len(record.payload)
+            if offset + record_bytes + RECORD_HEADER_BYTES > self._active_file().size:  # leave space for NEXT
+                self._write_records(encoded_records, offset)
+                self._roll_over(record_bytes)
+                encoded, self._chain = encode_record(
+                    self._vote, self._segment_number, self._chain, self._durable_offset
+                )
+                encoded_records, offset = [encoded], self._offset + len(encoded)
+            encoded, self._chain = encode_record(record, self._segment_number, self._chain, self._durable_offset)
+            encoded_records.append(encoded)
+            offset += len(encoded)
+            self._track_record(record)
+        self._write_records(encoded_records, offset)
 
-    def _put(self, pieces: list[bytes], end: int) -> None:
-        if pieces:
-            self._opened().write(b"".join(pieces), self._offset)
+    def _write_records(self, encoded_records: list[bytes], end: int) -> None:
+        """Write encoded records at the current offset with one system call, and advance the offset to ``end``."""
+        if encoded_records:
+            self._active_file().write(b"".join(encoded_records), self._offset)
             self._offset = end
 
     def _sync(self) -> None:
-        self._opened().sync()
-        self._durable = self._offset
-        if self._prepared == self._number or self._offset <= self._opened().size >> 1:
+        """Sync the active segment. Once it is half full, preallocate the next one in the background if there is no
+        spare."""
+        self._active_file().sync()
+        self._durable_offset = self._offset
+        if self._preallocated_after == self._segment_number or self._offset <= self._active_file().size >> 1:
             return
-        self._prepared = self._number
-        if not self._preparing and self._spare() is None:
-            self._preparing = True
-            self._later(self._prepare)
+        self._preallocated_after = self._segment_number
+        if not self._preallocating and self._find_spare() is None:
+            self._preallocating = True
+            self._run_later(self._preallocate)
 
-    def _prepare(self) -> None:
-        """Create the file of the next segment in advance. If this fails, it is tried again when the segment is needed,
-        and ``flush`` then raises the error."""
+    def _preallocate(self) -> None:
+        """Create a spare file for the next segment. If this fails, ``flush`` tries again when it needs the segment."""
         try:
-            self._disk.create(_MAKING[1], self._segment).close()
-            self._disk.rename(_MAKING[1], _SPARES[0])
+            self._disk.create(_PREALLOCATING_NAME, self._segment_bytes).close()
+            self._disk.rename(_PREALLOCATING_NAME, _SPARE_NAMES[0])
         except OSError as error:
             _log.warning("the next segment of the log cannot be made ready: %s", error)
         finally:
-            self._preparing = False
+            self._preallocating = False
 
-    def _turn(self, need: int) -> None:
-        """Continue in a new segment with space for ``need`` bytes."""
-        end, chain = encode(Record(Kind.NEXT, 0, 0, b""), self._number, self._chain, self._durable)
-        following = self._make(self._number + 1, chain, need)
-        file = self._opened()
+    def _roll_over(self, record_bytes: int) -> None:
+        """Create the next segment with space for ``record_bytes``, end the active one with a NEXT record, and
+        switch."""
+        end, chain = encode_record(
+            Record(RecordKind.NEXT, 0, 0, b""), self._segment_number, self._chain, self._durable_offset
+        )
+        next_file = self._create_segment(self._segment_number + 1, chain, record_bytes)
+        file = self._active_file()
         file.write(end, self._offset)
         file.sync()
         file.close()
-        self._start(following, self._number + 1, chain)
+        self._activate_segment(next_file, self._segment_number + 1, chain)
 
-    def _make(self, number: int, chain: int, need: int) -> File:
-        size = max(self._segment, HEADER_SIZE + HEAD_SIZE + len(self._vote.payload) + need + HEAD_SIZE)
-        spare = self._spare() if size == self._segment else None
-        name = spare or _MAKING[0]
+    def _create_segment(self, number: int, chain: int, record_bytes: int) -> File:
+        """Durably create segment ``number`` with its header and space for ``record_bytes``, from a spare file if
+        possible."""
+        size = max(
+            self._segment_bytes,
+            SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + len(self._vote.payload) + record_bytes + RECORD_HEADER_BYTES,
+        )
+        spare = self._find_spare() if size == self._segment_bytes else None
+        name = spare or _CREATING_NAME
         file = self._disk.open(name) if spare else self._disk.create(name, size)
-        file.write(header(number, chain), 0)
+        file.write(encode_header(number, chain), 0)
         file.sync()
-        self._disk.rename(name, _name(number))
+        self._disk.rename(name, _segment_name(number))
         self._disk.sync()
         return file
 
-    def _spare(self) -> str | None:
+    def _find_spare(self) -> str | None:
+        """Return the name of an existing spare file, or None."""
         names = self._disk.names()
-        return next((name for name in _SPARES if name in names), None)
+        return next((name for name in _SPARE_NAMES if name in names), None)
 
-    def _start(self, file: File, number: int, chain: int, offset: int = HEADER_SIZE) -> None:
-        self._file, self._number, self._chain = file, number, chain
-        self._offset = self._durable = offset
-        if not self._numbers or self._numbers[-1] != number:
-            self._numbers.append(number)
+    def _activate_segment(self, file: File, number: int, chain: int, offset: int = SEGMENT_HEADER_BYTES) -> None:
+        """Make ``file`` the segment to which records are written, starting at ``offset``."""
+        self._file, self._segment_number, self._chain = file, number, chain
+        self._offset = self._durable_offset = offset
+        if not self._segment_numbers or self._segment_numbers[-1] != number:
+            self._segment_numbers.append(number)
 
-    def _place(self, record: Record) -> None:
-        """Remember which segment has the entry, or which vote is the current one."""
-        if record.kind is Kind.VOTE:
+    def _track_record(self, record: Record) -> None:
+        """Remember which segment holds an entry, for compaction, or remember the latest vote."""
+        if record.kind is RecordKind.VOTE:
             self._vote = record
-        elif record.kind is Kind.BASE:
-            self._runs = [(record.idx, self._number)]
-        elif record.kind is Kind.ENTRY:
+        elif record.kind is RecordKind.BASE:
+            self._runs = [(record.index, self._segment_number)]
+        elif record.kind is RecordKind.ENTRY:
             runs = self._runs
-            while runs and runs[-1][0] >= record.idx:
+            while runs and runs[-1][0] >= record.index:
                 runs.pop()
-            if not runs or runs[-1][1] != self._number:
-                runs.append((record.idx, self._number))
+            if not runs or runs[-1][1] != self._segment_number:
+                runs.append((record.index, self._segment_number))
 
-    def _opened(self) -> File:
+    def _active_file(self) -> File:
+        """Return the file of the active segment. Raises StoreError if the WAL is closed."""
         if self._file is None:
             raise StoreError("the log of the cluster is closed")
         return self._file
@@ -292,7 +313,7 @@ class Wal:
     # Starting
 
     def open(self) -> Recovered:
-        """Read the log, or create a new one. Raises StoreError that says what is wrong with it."""
+        """Recover the WAL, or create an empty one. Raises StoreError if it is corrupt or unreadable."""
         try:
             return self._recover()
         except OSError as error:
@@ -302,99 +323,108 @@ class Wal:
             raise StoreError(f"the log of the cluster cannot be opened: {reason}") from error
 
     def _recover(self) -> Recovered:
+        """Verify and replay all segments, erase a torn write at the end, and activate the last segment."""
         names = self._disk.names()
-        for unfinished in (*_MAKING, *_RETIRED):
+        for unfinished in (_CREATING_NAME, _PREALLOCATING_NAME, *_RETIRED_NAMES):
             if unfinished in names:
                 self._disk.remove(unfinished)
-        self._numbers = sorted(int(name.removesuffix(_SUFFIX), 16) for name in names if name.endswith(_SUFFIX))
-        found = Recovered([])
-        if not self._numbers:
-            self._start(self._make(1, 0, 0), 1, 0)
-            return found
-        for before, number in zip(self._numbers, self._numbers[1:], strict=False):
-            if number != before + 1:
-                raise _damage(_name(before + 1), "it is missing, between others that are there")
+        self._segment_numbers = sorted(int(name.removesuffix(_SUFFIX), 16) for name in names if name.endswith(_SUFFIX))
+        recovered = Recovered([])
+        if not self._segment_numbers:
+            self._activate_segment(self._create_segment(1, 0, 0), 1, 0)
+            return recovered
+        for previous, number in zip(self._segment_numbers, self._segment_numbers[1:], strict=False):
+            if number != previous + 1:
+                raise _corruption_error(_segment_name(previous + 1), "it is missing, between others that are there")
         chain: int | None = None
-        last = None
-        for number in self._numbers:
-            name = _name(number)
+        last_reader = None
+        for number in self._segment_numbers:
+            name = _segment_name(number)
             try:
-                reader = Reader(self._disk.read(name), number)
+                reader = SegmentReader(self._disk.read(name), number)
             except ValueError as error:
-                raise _damage(name, str(error)) from None
+                raise _corruption_error(name, str(error)) from None
             if chain is not None and reader.chain != chain:
-                raise _damage(name, "it does not follow the one before it")
+                raise _corruption_error(name, "it does not follow the one before it")
             kind = None
-            self._number = number
+            self._segment_number = number
             for kind, index, term, payload in reader:
-                self._replay(found, name, Record(kind, index, term, payload))
+                self._replay(recovered, name, Record(kind, index, term, payload))
             if reader.damaged:
-                raise _damage(name, f"the record at byte {reader.offset}, which had been on disk, is not what it was")
-            chain, last = reader.chain, reader
-            if kind is not Kind.NEXT:
+                raise _corruption_error(
+                    name, f"the record at byte {reader.offset}, which had been on disk, is not what it was"
+                )
+            chain, last_reader = reader.chain, reader
+            if kind is not RecordKind.NEXT:
                 break
         else:
-            raise _damage(_name(self._numbers[-1] + 1), "it is missing, and the one before says that it was there")
-        assert last is not None
-        self._drop_unused(number)
-        file = self._disk.open(_name(number))
-        self._start(file, number, last.chain, last.offset)
-        if last.torn:
-            found.torn = True
-            file.write(bytes(file.size - last.offset), last.offset)
+            raise _corruption_error(
+                _segment_name(self._segment_numbers[-1] + 1), "it is missing, and the one before says that it was there"
+            )
+        assert last_reader is not None
+        self._remove_empty_successor(number)
+        file = self._disk.open(_segment_name(number))
+        self._activate_segment(file, number, last_reader.chain, last_reader.offset)
+        if last_reader.torn:
+            recovered.torn = True
+            file.write(bytes(file.size - last_reader.offset), last_reader.offset)
             file.sync()
-            _log.warning("%s: the end, which a crash had torn before it was acknowledged, was cut off", _name(number))
-        return found
+            _log.warning(
+                "%s: the end, which a crash had torn before it was acknowledged, was cut off", _segment_name(number)
+            )
+        return recovered
 
-    def _drop_unused(self, number: int) -> None:
-        """Remove the segment after ``number``, if there is one. A segment is created before the record ``NEXT`` is
-        written to the previous one, so a crash can leave an empty segment. If there are several, or if it has records,
-        ``NEXT`` was written and is now missing: the previous segment is damaged."""
-        unused = self._numbers[self._numbers.index(number) + 1 :]
+    def _remove_empty_successor(self, number: int) -> None:
+        """Remove an empty segment after ``number``, which a crash during a rollover can leave behind. If it has records
+        or successors, then segment ``number`` has lost its NEXT record, and this raises StoreError."""
+        unused = self._segment_numbers[self._segment_numbers.index(number) + 1 :]
         if not unused:
             return
         try:
-            records = list(Reader(self._disk.read(_name(unused[0])), unused[0]))
+            records = list(SegmentReader(self._disk.read(_segment_name(unused[0])), unused[0]))
         except ValueError as error:
-            raise _damage(_name(unused[0]), str(error)) from None
+            raise _corruption_error(_segment_name(unused[0]), str(error)) from None
         if len(unused) > 1 or records:
-            raise _damage(_name(number), "its end is missing, for others follow")
-        self._disk.remove(_name(unused[0]))
+            raise _corruption_error(_segment_name(number), "its end is missing, for others follow")
+        self._disk.remove(_segment_name(unused[0]))
         self._disk.sync()
-        self._numbers.pop()
+        self._segment_numbers.pop()
 
-    def _replay(self, found: Recovered, name: str, record: Record) -> None:
+    def _replay(self, recovered: Recovered, name: str, record: Record) -> None:
+        """Apply one record of the segment ``name`` to ``recovered``. Raises StoreError if the indexes have a gap."""
         kind, index, term, payload = record
-        entries = found.entries
-        if kind is Kind.VOTE:
-            found.term, found.vote = term, payload.decode()
-            self._place(record)
+        entries = recovered.entries
+        if kind is RecordKind.VOTE:
+            recovered.term, recovered.voted_for = term, payload.decode()
+            self._track_record(record)
             return
-        if kind is Kind.BASE or (kind is Kind.ENTRY and entries and index <= entries[0].idx):
+        if kind is RecordKind.BASE or (kind is RecordKind.ENTRY and entries and index <= entries[0].index):
             entries.clear()
-        elif kind is Kind.ENTRY:
-            if entries and index > entries[-1].idx + 1:
-                raise _damage(name, f"entry {index} follows entry {entries[-1].idx}")
+        elif kind is RecordKind.ENTRY:
+            if entries and index > entries[-1].index + 1:
+                raise _corruption_error(name, f"entry {index} follows entry {entries[-1].index}")
             if entries:
-                del entries[index - entries[0].idx :]
+                del entries[index - entries[0].index :]
         else:
             return
         entries.append(Entry(payload, index, term))
-        self._place(record)
+        self._track_record(record)
 
 
-def try_out(disk: Disk) -> None:
-    """Raise OSError if there is no space for another segment."""
-    disk.create(_MAKING[1], SEGMENT).close()
-    disk.remove(_MAKING[1])
+def probe_free_space(disk: Disk) -> None:
+    """Create and remove a file of the size of a segment. Raises OSError if the disk has no space for it."""
+    disk.create(_PREALLOCATING_NAME, SEGMENT_BYTES).close()
+    disk.remove(_PREALLOCATING_NAME)
 
 
-def _name(number: int) -> str:
+def _segment_name(number: int) -> str:
     return f"{number:016x}{_SUFFIX}"
 
 
-def _damage(name: str, what: str) -> StoreError:
+def _corruption_error(name: str, problem: str) -> StoreError:
+    """Build the error for a damaged segment, with instructions for the operator."""
     return StoreError(
-        f"{name} of the log of the cluster is damaged: {what}. This node must not go on with less than it has promised"
-        " to others: remove it from the cluster, empty its directory and let it join anew, or restore a snapshot"
+        f"{name} of the log of the cluster is damaged: {problem}. This node must not go on with less than it has"
+        " promised to others: remove it from the cluster, empty its directory and let it join anew, or restore a"
+        " snapshot"
     )

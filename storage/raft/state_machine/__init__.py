@@ -1,1 +1,5 @@
-"""The replicated state machine: the key-value data that results from applying the log."""
+"""The replicated state machine: the key-value data that results from applying the log.
+
+``base`` is its interface, and ``sqlite`` the implementation. That buffers recent changes in an ``overlay``, stores them
+in a ``state_file`` through a ``writer``, and collects a snapshot that is being restored in ``staging``.
+"""

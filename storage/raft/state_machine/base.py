@@ -1,5 +1,4 @@
-"""The interface of the state machine for a replica: the state that results from the log, and the steps that change
-it."""
+"""The interface of the state machine, and the updates in which committed entries are applied to it."""
 
 from __future__ import annotations
 
@@ -12,109 +11,137 @@ from ....framework.records import dataclass
 from ....framework.storage import Batch
 from ..interface import Configuration
 from ..log import commands
-from ..log.commands import Kind
+from ..log.commands import EntryKind
 from ..log.wal import Entry
-from .snapshot import Sink, Source
 
-_ALONE = (Kind.STAGE, Kind.RESTORE, Kind.DROP)
+INITIAL_INDEX = 1
+"""The index of the first entry of every log, a no-op in term 0."""
+_RESTORE_KINDS = (EntryKind.STAGE, EntryKind.RESTORE, EntryKind.DROP)
 
 
 @dataclass(slots=True)
-class Step:
-    """One or more entries, up to ``index``, that are applied in one transaction."""
+class Update:
+    """The combined effect of consecutive entries up to ``index``, which is applied atomically."""
 
     index: int = 0
     term: int = 0
     rows: dict[str, bytes | None] = field(default_factory=dict)
-    members: Configuration | None = None
-    staged: dict[str, bytes | None] | None = None  # part of a state that is being restored; the first part is empty
-    restore: bool = False  # the staged state replaces the current one
-    drop: bool = False  # the staged state is discarded
-    size: int = 0
+    configuration: Configuration | None = None
+    """The configuration at ``index``."""
+    staged: dict[str, bytes | None] | None = None  # a chunk of a restore; an empty one starts the restore
+    restore: bool = False  # the staged snapshot replaces the state machine
+    drop: bool = False  # the staged snapshot is discarded
+    size_bytes: int = 0
 
     @property
-    def plain(self) -> bool:
-        """Whether it contains only rows."""
-        return self.members is None and not self.alone
+    def has_only_rows(self) -> bool:
+        """Whether it neither changes the configuration nor belongs to a restore."""
+        return self.configuration is None and not self.is_restore_command
 
     @property
-    def alone(self) -> bool:
-        """Whether it concerns a state that is being restored. Such a step consists of a single entry, and waits for the
-        disk."""
+    def is_restore_command(self) -> bool:
+        """Whether it is a STAGE, RESTORE or DROP command. These are never combined with other entries."""
         return self.restore or self.drop or self.staged is not None
 
 
-class Machine(Protocol):
-    """A state. Only ``apply`` and the end of a ``sink`` change it. ``store`` and ``checkpoint`` can run at the same
-    time."""
+class SnapshotSource(Protocol):
+    """An immutable snapshot of the state machine at ``index``."""
+
+    index: int
+    term: int
+    configuration: Configuration
+    size_bytes: int
+
+    def read(self, offset: int, size: int) -> bytes: ...
+
+    def close(self) -> None: ...
+
+
+class SnapshotSink(Protocol):
+    """Stores an incoming snapshot separately from the state machine. All methods run on a thread."""
+
+    def write(self, data: bytes) -> None:
+        """Append a chunk, and sync it. Raises OSError."""
+
+    def install(self, index: int, term: int, configuration: Configuration) -> None:
+        """Durably replace the state machine. Raises OSError if the data is not a snapshot at this index and term."""
+
+    def close(self) -> None:
+        """Release the file of a snapshot that is abandoned or already installed."""
+
+
+class StateMachine(Protocol):
+    """The replicated data. Only ``apply`` and ``SnapshotSink.install`` change it. ``flush`` and ``checkpoint`` may run
+    concurrently with ``apply``."""
 
     index: int
     """Index of the last applied entry."""
     term: int
     """Term of the entry at ``index``."""
-    installed: int
-    """Index of the last state that was installed as a whole; 0: none."""
-    members: Configuration
+    snapshot_index: int
+    """Index of the last installed snapshot, or 0."""
+    configuration: Configuration
     """The members at ``index``."""
-    size: int
+    size_bytes: int
     """Approximate size on disk in bytes."""
 
     @property
-    def staging(self) -> int:
-        """The entry at which the staging of a state began; 0: none is staged. Copies of the state do not include a
-        staged state."""
+    def staging_index(self) -> int:
+        """The index at which a restore in progress began, or 0. Snapshots do not include staged data."""
         ...
 
     @property
-    def fill(self) -> float:
-        """How full the memory for changes is that are not in the file yet. 0: empty, 1: time to write them."""
+    def buffer_fill(self) -> float:
+        """How full the in-memory write buffer is: 0 when empty, and 1 or more when it should be flushed."""
         ...
 
     @property
-    def due(self) -> bool:
+    def checkpoint_due(self) -> bool:
         """Whether it is time for a checkpoint."""
         ...
 
-    def apply(self, steps: Sequence[Step]) -> None:
-        """Apply all steps or none. The state itself records how far it is."""
+    def apply(self, updates: Sequence[Update]) -> None:
+        """Apply the updates in order, each atomically, and advance ``index``."""
         ...
 
-    def store(self) -> int:
-        """Write the changes in memory to the file, so that they survive the end of the process. Returns the index up to
-        which everything is written. Raises StoreError; the changes then stay in memory."""
+    def flush(self) -> int:
+        """Write the buffer to the file without an fsync, so that it survives a crash of the process, and return the
+        last index written. Raises StoreError, and then keeps the buffer."""
         ...
 
     def checkpoint(self) -> int:
-        """Make all applied changes durable. Returns the index up to which this is true."""
+        """Make all applied changes durable, and return the last index that this covers."""
         ...
 
-    def source(self) -> Source:
-        """A copy of the current state for sending."""
+    def create_snapshot(self) -> SnapshotSource:
+        """Copy the current state, to be sent with InstallSnapshot."""
         ...
 
-    def sink(self) -> Sink: ...
+    def receive_snapshot(self) -> SnapshotSink:
+        """Return a sink for the chunks of an InstallSnapshot."""
+        ...
 
 
-def steps(entries: Iterable[Entry], known: Mapping[int, Batch] = MappingProxyType({})) -> list[Step]:
-    """Combine ``entries`` into as few steps as possible. Later rows replace earlier ones. ``known``: the rows of some
-    entries, by index, which then need not be decoded again."""
-    done: list[Step] = []
-    step: Step | None = None
+def to_updates(entries: Iterable[Entry], decoded_rows: Mapping[int, Batch] = MappingProxyType({})) -> list[Update]:
+    """Merge ``entries`` into as few updates as possible; later rows replace earlier ones. ``decoded_rows`` has the rows
+    of some entries by index, which saves decoding them."""
+    updates: list[Update] = []
+    update: Update | None = None
     for entry in entries:
-        kind = commands.kind(entry.command)
-        if step is None or step.alone or kind in _ALONE:
-            step = Step()
-            done.append(step)
-        step.index, step.term = entry.idx, entry.term
-        step.size += len(entry.command)
-        if kind is Kind.BATCH:
-            step.rows.update(known.get(entry.idx) or commands.rows(entry.command))
-        elif kind is Kind.CONFIGURATION:
-            step.members = commands.members(entry.command, entry.idx)
-        elif kind is Kind.STAGE:
-            step.staged = commands.rows(entry.command)
-        elif kind is Kind.RESTORE:
-            step.restore = True
-        elif kind is Kind.DROP:
-            step.drop = True
-    return done
+        kind = commands.kind_of(entry.command)
+        if update is None or update.is_restore_command or kind in _RESTORE_KINDS:
+            update = Update()
+            updates.append(update)
+        update.index, update.term = entry.index, entry.term
+        update.size_bytes += len(entry.command)
+        if kind is EntryKind.BATCH:
+            update.rows.update(decoded_rows.get(entry.index) or commands.decode_batch(entry.command))
+        elif kind is EntryKind.CONFIGURATION:
+            update.configuration = commands.decode_configuration(entry.command, entry.index)
+        elif kind is EntryKind.STAGE:
+            update.staged = commands.decode_batch(entry.command)
+        elif kind is EntryKind.RESTORE:
+            update.restore = True
+        elif kind is EntryKind.DROP:
+            update.drop = True
+    return updates

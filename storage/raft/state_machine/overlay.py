@@ -1,110 +1,144 @@
-"""The state for readers. Recent changes are in memory, and the rest is in the file.
+"""The readable view of the state machine: a write buffer in memory on top of the SQLite table.
 
-A commit waits only until the log is durable, not for SQLite, which is slower than the disk. The changes are written to
-the file later, together with others.
+A commit waits only until the log is durable, not for SQLite, which is slower than the disk. The buffered changes are
+written to the file later, in one transaction.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from itertools import islice
 from pathlib import Path
 from threading import Lock
 
-from ...listing import amended
+from ...listing import amended, past
 from ...table import Table
-from .base import Step
-from .changes import Changes
+from .base import Update
 from .writer import Position, Rows
 
-_ROWS, _BYTES = 500, 256 << 10
-"""Approximate number of rows and bytes in memory at which it is time to write them."""
+_MAX_INSERTED_KEYS = 64  # with more new keys, sorting all keys is faster than inserting each
+_FLUSH_THRESHOLD_ROWS = 500
+_FLUSH_THRESHOLD_BYTES = 256 << 10
 
 
-class Recent:
-    """Recent changes on top of the table in a file. Reads are only for the event loop."""
+class ChangedRows(dict[str, bytes | None]):
+    """Changed rows by key, with None for a deletion, and with fast lookup by prefix. Keys must never be removed."""
+
+    __slots__ = ("_sorted",)
+
+    def __init__(self, *rows: dict[str, bytes | None]) -> None:
+        super().__init__(*rows)
+        self._sorted: list[str] = []  # the keys that were inserted first, in sorted order
+
+    def under(self, prefix: str, after: str = "") -> dict[str, bool]:
+        """Map the keys that start with ``prefix`` and sort after ``after`` to whether they exist."""
+        keys = self._sorted_keys()
+        start = bisect_left(keys, max(prefix, after and after + "\0"))
+        end = bisect_left(keys, past(prefix), start) if prefix else len(keys)
+        return {key: self[key] is not None for key in keys[start:end]}
+
+    def _sorted_keys(self) -> list[str]:
+        """Return all keys in order. New keys are sorted in only now, so that commits do not pay for it."""
+        keys = self._sorted
+        added = list(islice(reversed(self), len(self) - len(keys)))
+        if len(added) > _MAX_INSERTED_KEYS:
+            keys += added
+            keys.sort()
+        else:
+            for key in added:
+                insort(keys, key)
+        return keys
+
+
+class Overlay:
+    """A table with buffered changes on top of it. Except for ``get_in_thread``, reads must run on the event loop."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
-        self._rows = Changes()
-        self._leaving = Changes()  # being written
-        self._size = 0
+        self._rows = ChangedRows()
+        self._flushing = ChangedRows()  # being written
+        self._size_bytes = 0
         self._position: Position | None = None  # position of the changes that are not in the file
-        self._changing = Lock()
+        self._lock = Lock()
 
     @property
     def path(self) -> Path:
-        """The file below."""
+        """The SQLite file of the underlying table."""
         return self._table.path
 
     @property
-    def fill(self) -> float:
-        """As ``Machine.fill``."""
-        return max(len(self._rows) / _ROWS, self._size / _BYTES)
+    def buffer_fill(self) -> float:
+        """The size of the buffer relative to the flush threshold, in rows or bytes, whichever is higher."""
+        return max(len(self._rows) / _FLUSH_THRESHOLD_ROWS, self._size_bytes / _FLUSH_THRESHOLD_BYTES)
 
-    def add(self, step: Step) -> None:
-        """Add the rows of a step that contains only rows."""
-        with self._changing:
-            self._rows.update(step.rows)
-            self._size += step.size
-            self._position = step.index, step.term
+    def add(self, update: Update) -> None:
+        """Buffer the rows of an update, and record its index and term."""
+        with self._lock:
+            self._rows.update(update.rows)
+            self._size_bytes += update.size_bytes
+            self._position = update.index, update.term
 
     @contextmanager
-    def leaving(self) -> Iterator[tuple[Rows, Position | None]]:
-        """Provide all changes in memory, to be written inside the block, and the position that they reach. None: there
-        is nothing to write."""
-        with self._changing:
-            self._leaving, self._rows, self._size = self._rows, Changes(), 0
+    def flushing(self) -> Iterator[tuple[Rows, Position | None]]:
+        """Yield the buffered rows and their position (None if there are none), for the block to write to the file. They
+        stay readable meanwhile, and return to the buffer if the block raises."""
+        with self._lock:
+            self._flushing, self._rows, self._size_bytes = self._rows, ChangedRows(), 0
             position, self._position = self._position, None
         try:
-            yield self._leaving, position
+            yield self._flushing, position
         except BaseException:
-            with self._changing:
-                self._rows = Changes({**self._leaving, **self._rows})
+            with self._lock:
+                self._rows = ChangedRows({**self._flushing, **self._rows})
                 self._position = self._position or position
             raise
         finally:
-            self._leaving = Changes()
+            self._flushing = ChangedRows()
 
     # Reading
 
     def get(self, key: str) -> bytes | int | None:
-        """Like ``Table.get``."""
-        for rows in (self._rows, self._leaving):
+        """Read a value from the buffer or the table. As in ``Table.get``, an integer stands for a value that is too
+        large to read on the event loop."""
+        for rows in (self._rows, self._flushing):
             if key in rows:
                 return rows[key]
         return self._table.get(key)
 
     def get_in_thread(self, key: str) -> bytes | None:
-        """Like ``Table.get_in_thread``."""
-        for rows in (self._rows, self._leaving):
+        """Read a value of any size from the buffer or the table. For use on a worker thread."""
+        for rows in (self._rows, self._flushing):
             if key in rows:
                 return rows[key]
         return self._table.get_in_thread(key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        """Like ``Physical.list``. A long listing lets other tasks run in between, and may include what they commit."""
-        changed = self._changed(prefix)
+        """List the names under ``prefix``, including buffered changes. A long listing yields to other tasks, and may
+        include what they commit."""
+        changed = self._changes_under(prefix)
         names = await self._table.list(prefix, after, limit + len(changed) if limit else 0)
         return await amended(names, changed, prefix, after, limit, self.list)
 
     def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        """Like ``ListsKeys.keys``."""
-        changed = self._changed(prefix, after)
-        found = set(self._table.keys(prefix, after, limit + len(changed)))
-        complete = len(found) < limit + len(changed)
-        last = "" if complete else max(found)
-        for key, there in changed.items():
-            if not there:
-                found.discard(key)
-            elif complete or key < last:
-                found.add(key)
-        return sorted(found)[:limit]
+        """Return up to ``limit`` sorted keys that start with ``prefix`` and sort after ``after``, including buffered
+        changes."""
+        changed = self._changes_under(prefix, after)
+        keys = set(self._table.keys(prefix, after, limit + len(changed)))
+        is_exhausted = len(keys) < limit + len(changed)
+        last_stored_key = "" if is_exhausted else max(keys)
+        for key, exists in changed.items():
+            if not exists:
+                keys.discard(key)
+            elif is_exhausted or key < last_stored_key:
+                keys.add(key)
+        return sorted(keys)[:limit]
 
-    def _changed(self, prefix: str, after: str = "") -> dict[str, bool]:
-        """The keys with changes in memory under ``prefix``, and whether they exist."""
+    def _changes_under(self, prefix: str, after: str = "") -> dict[str, bool]:
+        """Map the buffered keys under ``prefix`` and after ``after`` to whether they exist."""
         newest = self._rows.under(prefix, after)  # first, since another thread may be about to write them
-        return self._leaving.under(prefix, after) | newest
+        return self._flushing.under(prefix, after) | newest
 
     def close(self) -> None:
         self._table.close()

@@ -1,12 +1,10 @@
-"""The state of a node: an SQLite file that records the entry up to which it is complete.
+"""The state machine in an SQLite file, which also records the index and term of its last entry.
 
-Applied changes are first kept in memory, and later written to the file together with others. The rows and the position
-are written together, so they always match. This does not need a sync, because the log contains everything. After a
-crash, the state may be slightly older, and the log brings it up to date. ``checkpoint`` syncs the state, and only then
-can the log drop entries.
+Applied changes are buffered in memory and flushed in batches. Rows and position are written in one transaction, so they
+always match. That needs no fsync: after a crash the file may be slightly behind, and the log is replayed. Only
+``checkpoint`` syncs the file, and only then may the log be compacted.
 
-A complete state, from another node or from a snapshot, becomes a new file with a higher number. The file with the
-highest number is the current one.
+An installed or restored snapshot becomes a new file with the next generation number. The highest one is current.
 """
 
 from __future__ import annotations
@@ -28,227 +26,237 @@ from ...copying import copy, remove
 from ...table import Table, connect, explain
 from ..interface import Configuration
 from ..log import commands
-from ..recovery import BEGINNING
-from . import state_file as file
-from .base import Step
-from .overlay import Recent
-from .staging import Staged
-from .state_file import POSITION, packed
+from . import state_file
+from .base import INITIAL_INDEX, Update
+from .overlay import Overlay
+from .staging import StagedSnapshot
+from .state_file import POSITION, configuration_columns
 from .writer import Rows, Statement, Writer
 
 _log = logging.getLogger(__name__)
 
 
-class SqliteMachine:
-    """A ``Machine`` in a directory. ``table`` can be read at any time. ``apply`` must not be called by two threads at
-    once."""
+class SqliteStateMachine:
+    """A ``StateMachine`` in a directory. ``table`` can be read at any time. ``apply`` is not reentrant."""
 
-    def __init__(self, path: Path, vital: Collection[str] = ()) -> None:
-        """``path``: an existing directory. ``vital``: keys that a node needs before it can ask others about the end of
-        its log. A change of these keys is on disk as soon as it is applied."""
+    def __init__(self, path: Path, critical_keys: Collection[str] = ()) -> None:
+        """``path`` is an existing directory. ``critical_keys`` are those that a restarted node needs before it can
+        contact a leader and replay its log, so changes to them are synced as soon as they are applied."""
         self._path = path
-        self._vital = frozenset(vital)
-        self._number = 0
+        self._critical_keys = frozenset(critical_keys)
+        self._generation = 0
         self._open_writer: Writer | None = None
-        self._sources = 0
-        self.transfers: set[FileSource | FileSink] = set()  # whose files are open
-        self._stored = BEGINNING  # the file contains the state up to this entry
-        self._moving = Lock()  # held during checkpoints and changes of files; always taken before ``_writing``
-        self._writing = RLock()  # held while the file is written
-        self._staged: Staged | None = None
-        self._users: dict[Path, Callable[[], object]] = {}
-        self.log_first: Callable[[int], None] = lambda index: None
-        """Waits until the log is on disk up to an entry. The file must not contain more than the log, because after a
-        restart, this would mean that the log has lost its end."""
-        self.copying = Event()
-        """When this is cleared, copies of the state are cancelled, and no new ones are made."""
-        self.table: Recent | None = None
-        self.index, self.term, self.installed = BEGINNING, 0, 0
-        self.members = Configuration()
-        self.size = 0
+        self._snapshot_count = 0
+        self.open_snapshots: set[FileSnapshotSource | FileSnapshotSink] = set()
+        self._flushed_index = INITIAL_INDEX  # the file contains the state up to this entry
+        self._checkpoint_lock = Lock()  # also held while switching files; taken before ``_write_lock``
+        self._write_lock = RLock()
+        self._staged: StagedSnapshot | None = None
+        self._readers: dict[Path, Callable[[], object]] = {}
+        self.wait_for_log: Callable[[int], None] = lambda index: None
+        """Blocks until the log is durable up to an index. The file must never be ahead of the log, because after a
+        restart that would look as if the log had lost its end."""
+        self.copies_allowed = Event()
+        """Clearing this cancels the copies in progress, and prevents new ones."""
+        self.table: Overlay | None = None
+        self.index, self.term, self.snapshot_index = INITIAL_INDEX, 0, 0
+        self.configuration = Configuration()
+        self.size_bytes = 0
 
     # Opening
 
     def open(self) -> None:
-        """Open the newest state, or create an empty one. Raises StoreError."""
+        """Open the newest state file or create an empty one, and delete leftover files. Raises StoreError."""
         try:
-            found = sorted(self._path.glob("state-*.sqlite3"))
-            for name in self._path.glob("*.part*"):
-                name.unlink()
-            if not found:
-                part = self._path / "state.part"
-                file.create(part, BEGINNING)
-                found = [self._file(1)]
-                file.rename(part, found[0])
-            self._switch(int(found[-1].stem.removeprefix("state-"), 16))
-            self._remove_others()
+            state_paths = sorted(self._path.glob("state-*.sqlite3"))
+            for leftover in self._path.glob("*.part*"):
+                leftover.unlink()
+            if not state_paths:
+                partial_path = self._path / "state.part"
+                state_file.create(partial_path, INITIAL_INDEX)
+                state_paths = [self._generation_path(1)]
+                state_file.rename_durably(partial_path, state_paths[0])
+            self._switch_to(int(state_paths[-1].stem.removeprefix("state-"), 16))
+            self._remove_old_generations()
             self._remove_staged(self._staged)
-            self.copying.set()
+            self.copies_allowed.set()
         except (OSError, sqlite3.Error) as error:
             self.close()
             raise explain(self._path, error) from error
 
-    def bootstrap(self, members: Configuration) -> None:
-        """Set the members at the beginning of a new cluster. Raises StoreError if this node is not new."""
-        if self.index != BEGINNING or self.members.servers:
+    def bootstrap(self, configuration: Configuration) -> None:
+        """Durably set the initial configuration of a new cluster. Raises StoreError if this node is not new."""
+        if self.index != INITIAL_INDEX or self.configuration.servers:
             raise StoreError(f"{self._path}: this node is a member of a cluster already")
-        self._writer.run([("UPDATE about SET members = ?, members_index = ?", [packed(members)])])
-        self.members = members
+        self._writer.execute(
+            [("UPDATE about SET members = ?, members_index = ?", [configuration_columns(configuration)])]
+        )
+        self.configuration = configuration
         self.checkpoint()
 
-    def force(self, members: Configuration) -> None:
-        """Replace the members and discard the history before, durably."""
-        values = (self.store(), *packed(members))
-        self._writer.run([("UPDATE about SET installed = ?, members = ?, members_index = ?", [values])])
-        self.members, self.installed = members, self.index
+    def force_configuration(self, configuration: Configuration) -> None:
+        """Durably replace the configuration, and mark the state as an installed snapshot, so that it needs no log."""
+        values = (self.flush(), *configuration_columns(configuration))
+        self._writer.execute([("UPDATE about SET installed = ?, members = ?, members_index = ?", [values])])
+        self.configuration, self.snapshot_index = configuration, self.index
         self.checkpoint()
 
     def close(self) -> None:
-        """Write the data in memory to the file, so that the progress of this node is known even without its log."""
+        """Flush the buffer if possible, so that the file is up to date even without the log, and close all files."""
         if self.table is not None:
             try:
-                self.store()
+                self.flush()
             except StoreError as error:
                 _log.info("the log has more than the state: %s", error)
         connections = (self._staged, self._open_writer, self.table)
         self._staged = self._open_writer = self.table = None
-        for connection in (*connections, *self.transfers):
+        for connection in (*connections, *self.open_snapshots):
             if connection is not None:
                 connection.close()
 
-    def _file(self, number: int) -> Path:
-        return self._path / f"state-{number:016x}.sqlite3"
+    def _generation_path(self, generation: int) -> Path:
+        """Return the path of the state file with this generation number."""
+        return self._path / f"state-{generation:016x}.sqlite3"
 
-    def _switch(self, number: int) -> None:
-        """Use the file ``number`` as the state. Active readers keep the old one."""
-        path = self._file(number)
+    def _switch_to(self, generation: int) -> None:
+        """Open the state file of ``generation``, and load its position, configuration and restore in progress. Active
+        readers keep the old file."""
+        path = self._generation_path(generation)
         writer = Writer(path)
-        ((position, self.installed, members, index),) = writer.connection.execute("SELECT * FROM about")
+        ((position, self.snapshot_index, configuration, index),) = writer.connection.execute("SELECT * FROM about")
         self.index, self.term = POSITION.unpack(position)
-        self._stored = self.index
-        self.members = commands.members(members, index)
-        before = self._staged, self._open_writer
+        self._flushed_index = self.index
+        self.configuration = commands.decode_configuration(configuration, index)
+        previous = self._staged, self._open_writer
         self._staged = None
-        if under_way := writer.connection.execute("SELECT v FROM staged WHERE k = 'since'").fetchone():
-            since, needed = POSITION.unpack(under_way[0])
-            self._staged = Staged(self._path, since)
-            self._staged.open(needed)
-        self._number, self._open_writer = number, writer
-        self.table = Recent(Table(path, connect(path)))
-        self._users[path] = weakref.ref(self.table)  # readers hold a reference to it
-        self.size = path.stat().st_size
-        for old in before:
+        if staging_row := writer.connection.execute("SELECT v FROM staged WHERE k = 'since'").fetchone():
+            start_index, required_index = POSITION.unpack(staging_row[0])
+            self._staged = StagedSnapshot(self._path, start_index)
+            self._staged.open(required_index)
+        self._generation, self._open_writer = generation, writer
+        self.table = Overlay(Table(path, connect(path)))
+        self._readers[path] = weakref.ref(self.table)  # readers hold a reference to it
+        self.size_bytes = path.stat().st_size
+        for old in previous:
             if old is not None:
                 old.close()
-        sync_path(self._path)  # SQLite's log now exists, and must still exist after a power failure
+        sync_path(self._path)  # SQLite's WAL now exists, and must still exist after a power failure
 
-    def _remove_others(self) -> None:
-        current = self._file(self._number)
+    def _remove_old_generations(self) -> None:
+        """Delete all state files but the current one. Their space is freed when their last reader is done."""
+        current = self._generation_path(self._generation)
         for path in self._path.glob("state-*.sqlite3"):
             if path != current:
-                file.discard(path, self._users.pop(path, lambda: None))
+                state_file.discard(path, self._readers.pop(path, lambda: None))
 
-    def _remove_staged(self, kept: Staged | None) -> None:
-        """Delete all staged states except the one that the state on disk needs."""
+    def _remove_staged(self, needed: StagedSnapshot | None) -> None:
+        """Delete all staging files, except that of ``needed``."""
         for path in self._path.glob("staged-*.sqlite3"):
-            if kept is None or path != kept.path:
-                file.discard(path)
+            if needed is None or path != needed.path:
+                state_file.discard(path)
 
     # Applying
 
-    def in_memory(self, steps: Sequence[Step]) -> bool:
-        """Whether ``apply`` can keep these steps in memory."""
-        return all(step.plain and self._vital.isdisjoint(step.rows) for step in steps)
+    def can_buffer(self, updates: Sequence[Update]) -> bool:
+        """Return whether ``apply`` can keep these updates in memory, and so will not block on the disk."""
+        return all(update.has_only_rows and self._critical_keys.isdisjoint(update.rows) for update in updates)
 
-    def apply(self, steps: Sequence[Step]) -> None:
-        """Apply steps. Raises StoreError, and then the state is unchanged."""
-        quick = self.in_memory(steps)
-        if not quick:
-            self.store()
-        for step in steps:
-            if quick:
-                self._recent.add(step)
+    def apply(self, updates: Sequence[Update]) -> None:
+        """Apply updates in order: to the buffer if possible, otherwise to the file, with a checkpoint if a critical key
+        has changed. Raises StoreError."""
+        buffered = self.can_buffer(updates)
+        if not buffered:
+            self.flush()
+        for update in updates:
+            if buffered:
+                self._overlay.add(update)
             else:
-                self._apply(step)
-            self.index, self.term = step.index, step.term
-            self.members = step.members or self.members
-        if not (quick or all(self._vital.isdisjoint(step.rows) for step in steps)):
+                self._apply_to_file(update)
+            self.index, self.term = update.index, update.term
+            self.configuration = update.configuration or self.configuration
+        if not (buffered or all(self._critical_keys.isdisjoint(update.rows) for update in updates)):
             self.checkpoint()
 
-    def _apply(self, step: Step) -> None:
-        with self._explained():
-            if step.restore and self._staged is not None:
-                self._become(step, self._staged)
-            elif step.staged == {}:
-                self._begin(step)
+    def _apply_to_file(self, update: Update) -> None:
+        """Apply one update directly to the file, including any restore command. The buffer must be empty."""
+        with self._translate_errors():
+            if update.restore and self._staged is not None:
+                self._finish_restore(update, self._staged)
+            elif update.staged == {}:
+                self._start_restore(update)
             else:
-                self._write(step.rows, step.index, step.term, self._besides(step))
-                if step.drop and self._staged is not None:
+                self._write(update.rows, update.index, update.term, self._extra_statements(update))
+                if update.drop and self._staged is not None:
                     self._staged.close()
                     self._staged = None
 
-    def _write(self, rows: Rows, index: int, term: int, besides: Iterable[Statement]) -> None:
-        with self._writing:
-            self.log_first(index)
-            self._writer.write(rows, (index, term), besides)
-            self._stored = index
+    def _write(self, rows: Rows, index: int, term: int, extra_statements: Iterable[Statement]) -> None:
+        """Write rows, extra statements and the position in one transaction, once the log is durable up to ``index``."""
+        with self._write_lock:
+            self.wait_for_log(index)
+            self._writer.write(rows, (index, term), extra_statements)
+            self._flushed_index = index
 
-    def _besides(self, step: Step) -> Iterator[Statement]:
-        """The statements for a step in addition to its rows."""
-        if step.staged and self._staged is not None:
-            self._staged.put(step.index, step.term, step.staged)
-            yield _mark(self._staged, step.index)
-        elif step.drop:
+    def _extra_statements(self, update: Update) -> Iterator[Statement]:
+        """Stage the update's chunk, if any, and yield the statements that record its restore progress and
+        configuration."""
+        if update.staged and self._staged is not None:
+            self._staged.put(update.index, update.term, update.staged)
+            yield _staging_marker(self._staged, update.index)
+        elif update.drop:
             yield "DELETE FROM staged", [()]
-        if step.members is not None:
-            yield "UPDATE about SET members = ?, members_index = ?", [packed(step.members)]
+        if update.configuration is not None:
+            yield "UPDATE about SET members = ?, members_index = ?", [configuration_columns(update.configuration)]
 
-    def _begin(self, step: Step) -> None:
-        """Start to stage a state. Any state staged before is discarded."""
-        with self._moving:
-            staged = Staged(self._path, step.index)
-            staged.begin()
-            self._write({}, step.index, step.term, [_mark(staged, step.index)])
-            before, self._staged = self._staged, staged
-            if before is not None:
-                before.close()
+    def _start_restore(self, update: Update) -> None:
+        """Create a new staging file and record it in the state file. An earlier restore is abandoned."""
+        with self._checkpoint_lock:
+            staged = StagedSnapshot(self._path, update.index)
+            staged.create()
+            self._write({}, update.index, update.term, [_staging_marker(staged, update.index)])
+            previous, self._staged = self._staged, staged
+            if previous is not None:
+                previous.close()
 
-    def _become(self, step: Step, staged: Staged) -> None:
-        with self._moving, self._writing:
-            self.log_first(step.index)
-            following = self._number + 1
-            staged.become(self._file(following), step.index, step.term, self.installed, self.members)
-            self._switch(following)
-            self._remove_others()
+    def _finish_restore(self, update: Update, staged: StagedSnapshot) -> None:
+        """Make the staged snapshot the next generation, with the current configuration, and delete the old file."""
+        with self._checkpoint_lock, self._write_lock:
+            self.wait_for_log(update.index)
+            generation = self._generation + 1
+            staged.promote(
+                self._generation_path(generation), update.index, update.term, self.snapshot_index, self.configuration
+            )
+            self._switch_to(generation)
+            self._remove_old_generations()
 
     # The file
 
     @property
-    def fill(self) -> float:
-        """Like ``Machine.fill``."""
-        return self._recent.fill
+    def buffer_fill(self) -> float:
+        """How full the write buffer is: 0 when empty, and 1 or more when it should be flushed."""
+        return self._overlay.buffer_fill
 
-    def store(self) -> int:
-        """Like ``Machine.store``. Can be called from any thread."""
-        with self._explained(), self._writing:
-            with self._recent.leaving() as (rows, position):
+    def flush(self) -> int:
+        """Write the buffer to the file without an fsync, and return the last index written. Thread-safe."""
+        with self._translate_errors(), self._write_lock:
+            with self._overlay.flushing() as (rows, position):
                 if position is not None:
-                    self.log_first(position[0])
+                    self.wait_for_log(position[0])
                     self._writer.write(rows, position)
-                    self._stored = position[0]
-            return self._stored
+                    self._flushed_index = position[0]
+            return self._flushed_index
 
     @property
-    def due(self) -> bool:
-        """Like ``Machine.due``."""
-        return self._writer.due
+    def checkpoint_due(self) -> bool:
+        """Whether enough has been written since the last checkpoint."""
+        return self._writer.checkpoint_due
 
     def checkpoint(self) -> int:
-        """Like ``Machine.checkpoint``. Can be called from any thread."""
-        with self._moving, self._explained():
-            index, staged = self.store(), self._staged
-            self._writer.move()
-            self.size = self._writer.path.stat().st_size
+        """Flush and sync the file, delete obsolete staging files, and return the last durable index. Thread-safe."""
+        with self._checkpoint_lock, self._translate_errors():
+            index, staged = self.flush(), self._staged
+            self._writer.checkpoint()
+            self.size_bytes = self._writer.path.stat().st_size
             self._remove_staged(staged)
         return index
 
@@ -259,35 +267,37 @@ class SqliteMachine:
         return self._open_writer
 
     @property
-    def _recent(self) -> Recent:
+    def _overlay(self) -> Overlay:
         if self.table is None:
             raise StoreError(f"{self._path}: the state is not open")
         return self.table
 
     @contextmanager
-    def _explained(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
+        """Convert OSError and sqlite3.Error in the block to a StoreError that names the file."""
         try:
             yield
         except (OSError, sqlite3.Error) as error:
-            raise explain(self._file(self._number), error) from error
+            raise explain(self._generation_path(self._generation), error) from error
 
-    # Whole states
+    # Snapshots
 
-    def source(self) -> FileSource:
-        """A copy of the state in a file that is deleted when it is closed."""
-        self._sources += 1
-        path = self._path / f"sending-{self._sources}.part"
-        file.remove(path)
-        file.empty(path)
-        self.copy(path)
-        return FileSource(self, path)
+    def create_snapshot(self) -> FileSnapshotSource:
+        """Copy the state to a temporary file for InstallSnapshot, which is deleted when the source is closed."""
+        self._snapshot_count += 1
+        path = self._path / f"sending-{self._snapshot_count}.part"
+        state_file.remove(path)
+        state_file.create_empty(path)
+        self.copy_to(path)
+        return FileSnapshotSource(self, path)
 
-    def copy(self, path: Path) -> int:
-        """Copy the state to the empty file ``path``. Returns its index. Raises StoreError."""
-        self.store()
+    def copy_to(self, path: Path) -> int:
+        """Copy the state, without any staged restore, to the empty file ``path``. Returns its index. Raises
+        StoreError."""
+        self.flush()
         try:
-            state = self._recent  # its file stays intact as long as this reference exists
-            copy(state.path, path, self.copying.is_set)
+            state = self._overlay  # its file stays intact as long as this reference exists
+            copy(state.path, path, self.copies_allowed.is_set)
             with closing(sqlite3.connect(path)) as target:
                 target.execute("PRAGMA synchronous = OFF")
                 target.execute("DELETE FROM staged")
@@ -298,90 +308,95 @@ class SqliteMachine:
         return int(POSITION.unpack(position)[0])
 
     @property
-    def staging(self) -> int:
-        return 0 if self._staged is None else self._staged.since
+    def staging_index(self) -> int:
+        """The index at which a restore in progress began, or 0."""
+        return 0 if self._staged is None else self._staged.start_index
 
-    def sink(self) -> FileSink:
-        return FileSink(self)
+    def receive_snapshot(self) -> FileSnapshotSink:
+        """Return a sink for the chunks of an InstallSnapshot."""
+        return FileSnapshotSink(self)
 
-    def receiving(self) -> Path:
-        """An empty file for a state that is being received."""
+    def create_incoming_file(self) -> Path:
+        """Create the empty file for an incoming snapshot, replacing an earlier one, and return its path."""
         path = self._path / "receiving.part"
-        file.remove(path)
-        file.empty(path)
+        state_file.remove(path)
+        state_file.create_empty(path)
         return path
 
-    def install(self, part: Path, index: int, term: int, members: Configuration) -> None:
-        """Replace the state with the one in ``part``, durably. Raises OSError if that is not a state, or not the
-        announced one."""
+    def install(self, partial_path: Path, index: int, term: int, configuration: Configuration) -> None:
+        """Durably replace the state with the snapshot in ``partial_path``. Raises OSError if that is not a state file
+        at this index and term."""
         try:
-            with closing(sqlite3.connect(part, isolation_level=None)) as state:
+            with closing(sqlite3.connect(partial_path, isolation_level=None)) as state:
                 state.execute("PRAGMA synchronous = FULL")
-                file.check(part, state)
+                state_file.check(partial_path, state)
                 ((position,),) = state.execute("SELECT position FROM about")
                 if POSITION.unpack(position) != (index, term):
                     raise OSError("it is not the state that it was said to be")
-                values = (index, *packed(members))
+                values = (index, *configuration_columns(configuration))
                 state.execute("UPDATE about SET installed = ?, members = ?, members_index = ?", values)
-            with self._moving, self._writing:
-                file.rename(part, self._file(self._number + 1))
-                self._switch(self._number + 1)
-                self._remove_others()
+            with self._checkpoint_lock, self._write_lock:
+                state_file.rename_durably(partial_path, self._generation_path(self._generation + 1))
+                self._switch_to(self._generation + 1)
+                self._remove_old_generations()
                 self._remove_staged(None)
         except (sqlite3.Error, struct.error, StoreError) as error:
             raise OSError(str(error)) from error
 
 
-class FileSource:
-    """A ``Source``."""
+class FileSnapshotSource:
+    """A ``SnapshotSource`` in a temporary file."""
 
-    def __init__(self, machine: SqliteMachine, path: Path) -> None:
+    def __init__(self, state_machine: SqliteStateMachine, path: Path) -> None:
         with closing(connect(path)) as state:
-            ((position, members, index),) = state.execute("SELECT position, members, members_index FROM about")
+            ((position, configuration, index),) = state.execute("SELECT position, members, members_index FROM about")
         self.index, self.term = POSITION.unpack(position)
-        self.members = commands.members(members, index)
+        self.configuration = commands.decode_configuration(configuration, index)
         self._path = path
         self._file = path.open("rb")
-        self.size = path.stat().st_size
-        self._transfers = machine.transfers
-        self._transfers.add(self)
+        self.size_bytes = path.stat().st_size
+        self._open_snapshots = state_machine.open_snapshots
+        self._open_snapshots.add(self)
 
     def read(self, offset: int, size: int) -> bytes:
         return os.pread(self._file.fileno(), size, offset)
 
     def close(self) -> None:
+        """Close and delete the file."""
         self._file.close()
         remove(self._path)
-        self._transfers.discard(self)
+        self._open_snapshots.discard(self)
 
 
-class FileSink:
-    """A ``Sink``. Only its methods use the disk, and they run on a thread."""
+class FileSnapshotSink:
+    """A ``SnapshotSink`` in a temporary file, which the first ``write`` creates."""
 
-    def __init__(self, machine: SqliteMachine) -> None:
-        self._machine = machine
+    def __init__(self, state_machine: SqliteStateMachine) -> None:
+        self._state_machine = state_machine
         self._file: BinaryIO | None = None
 
     def write(self, data: bytes) -> None:
+        """Append a chunk to the file, and sync it."""
         if self._file is None:
-            self._file = self._machine.receiving().open("wb")
-            self._machine.transfers.add(self)
+            self._file = self._state_machine.create_incoming_file().open("wb")
+            self._state_machine.open_snapshots.add(self)
         self._file.write(data)
         self._file.flush()
         sync_data(self._file.fileno())
 
-    def install(self, index: int, term: int, members: Configuration) -> None:
+    def install(self, index: int, term: int, configuration: Configuration) -> None:
+        """Close the file, and make it the state machine's next generation."""
         assert self._file is not None
-        part = Path(self._file.name)
+        partial_path = Path(self._file.name)
         self.close()
-        self._machine.install(part, index, term, members)
+        self._state_machine.install(partial_path, index, term, configuration)
 
     def close(self) -> None:
         if self._file is not None:
             self._file.close()
-            self._machine.transfers.discard(self)
+            self._state_machine.open_snapshots.discard(self)
 
 
-def _mark(staged: Staged, index: int) -> Statement:
-    """Record that everything up to ``index`` is staged."""
-    return "INSERT OR REPLACE INTO staged VALUES ('since', ?)", [(POSITION.pack(staged.since, index),)]
+def _staging_marker(staged: StagedSnapshot, index: int) -> Statement:
+    """Return the statement that records in the state file that ``staged`` is complete up to ``index``."""
+    return "INSERT OR REPLACE INTO staged VALUES ('since', ?)", [(POSITION.pack(staged.start_index, index),)]

@@ -1,9 +1,9 @@
-"""A state that arrives through the log in parts. It is collected in a separate file, which finally replaces the current
-state.
+"""Stages a snapshot that is being restored through the log. Its chunks are collected in a separate file, which finally
+replaces the state machine.
 
-The file records how far it is complete, and is always on disk before the state that refers to it. After a power
-failure, the log repeats some parts. They are then recognized, and none is missing. The file is deleted only when a
-state that does not need it is on disk.
+The file records its last index, and is always durable before the state machine that refers to it. After a power failure
+the log replays some chunks, which are then skipped. The file is deleted only when a state machine that does not need it
+is durable.
 """
 
 from __future__ import annotations
@@ -17,72 +17,82 @@ from ....framework.files import sync_path
 from ...schema import convert
 from ...table import ERASE, PAGES, PUT
 from ..interface import Configuration
-from . import state_file as file
+from . import state_file
 
-_PAGES_LOG = 256
-"""When SQLite's log has this number of pages, a commit moves it into the file. This happens in small steps within the
-commits, because a restore waits for them anyway before the next part comes."""
+_WAL_AUTOCHECKPOINT_PAGES = 256
+"""SQLite checkpoints in small steps inside the commits, because a restore waits for each chunk anyway."""
 
 
-class Staged:
-    """All methods raise sqlite3.Error and OSError."""
+class StagedSnapshot:
+    """The file of one restore. All methods may raise sqlite3.Error and OSError."""
 
-    def __init__(self, folder: Path, since: int) -> None:
-        """``since``: index of the entry that started the restore."""
-        self.since = since
-        self.path = folder / f"staged-{since:016x}.sqlite3"
+    def __init__(self, directory: Path, start_index: int) -> None:
+        """``start_index``: index of the entry that started the restore."""
+        self.start_index = start_index
+        self.path = directory / f"staged-{start_index:016x}.sqlite3"
         self._connection: sqlite3.Connection | None = None
-        self._last = 0
+        self._last_index = 0
 
-    def begin(self) -> None:
-        file.create(self.path, self.since)
-        self.open(self.since)
+    def create(self) -> None:
+        """Create and open an empty staging file."""
+        state_file.create(self.path, self.start_index)
+        self.open(self.start_index)
 
-    def open(self, needed: int) -> None:
-        """Open an existing file, which must be complete up to ``needed``. Raises StoreError."""
+    def open(self, required_index: int) -> None:
+        """Open the existing file. Raises StoreError if it is missing, or ends before ``required_index``."""
         if not self.path.exists():
             raise StoreError(f"{self.path} is missing: a restore was under way")
         connection = self._connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False)
-        for pragma in ("synchronous = FULL", "fullfsync = ON", f"wal_autocheckpoint = {_PAGES_LOG}"):
+        for pragma in ("synchronous = FULL", "fullfsync = ON", f"wal_autocheckpoint = {_WAL_AUTOCHECKPOINT_PAGES}"):
             connection.execute(f"PRAGMA {pragma}")
         connection.execute(PAGES)
         connection.execute(ERASE)
         convert(connection)
         sync_path(self.path.parent)
         ((position,),) = connection.execute("SELECT position FROM about")
-        self._last, _ = file.POSITION.unpack(position)
-        if self._last < needed:
-            raise StoreError(f"{self.path} is an old copy: it ends at entry {self._last}, and {needed} was in it")
+        self._last_index, _ = state_file.POSITION.unpack(position)
+        if self._last_index < required_index:
+            raise StoreError(
+                f"{self.path} is an old copy: it ends at entry {self._last_index}, and {required_index} was in it"
+            )
 
     def put(self, index: int, term: int, rows: Mapping[str, bytes | None]) -> None:
-        """Add rows durably."""
-        if index <= self._last:
+        """Durably add the chunk of the entry at ``index``, unless the file already has it."""
+        if index <= self._last_index:
             return
-        connection = self._opened()
+        connection = self._connected()
         connection.execute("BEGIN IMMEDIATE")
         try:
             connection.executemany(PUT, rows.items())
-            connection.execute("UPDATE about SET position = ?", (file.POSITION.pack(index, term),))
+            connection.execute("UPDATE about SET position = ?", (state_file.POSITION.pack(index, term),))
             connection.execute("COMMIT")
         except BaseException:
             connection.rollback()
             raise
-        self._last = index
+        self._last_index = index
 
-    def become(self, path: Path, index: int, term: int, installed: int, members: Configuration) -> None:
-        """Turn this file into the state at ``path``, as of ``index``, durably."""
-        values = (file.POSITION.pack(index, term), installed, *file.packed(members))
-        self._opened().execute("UPDATE about SET position = ?, installed = ?, members = ?, members_index = ?", values)
+    def promote(self, path: Path, index: int, term: int, snapshot_index: int, configuration: Configuration) -> None:
+        """Record the position and configuration in the file, close it, and durably rename it to the state file
+        ``path``."""
+        values = (
+            state_file.POSITION.pack(index, term),
+            snapshot_index,
+            *state_file.configuration_columns(configuration),
+        )
+        self._connected().execute(
+            "UPDATE about SET position = ?, installed = ?, members = ?, members_index = ?", values
+        )
         self.close()
-        file.rename(self.path, path)
+        state_file.rename_durably(self.path, path)
 
     def close(self) -> None:
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()
 
-    def _opened(self) -> sqlite3.Connection:
+    def _connected(self) -> sqlite3.Connection:
+        """Return the connection, and reopen it if necessary."""
         if self._connection is None:  # an earlier attempt to replace the state has failed
-            self.open(self._last)
+            self.open(self._last_index)
         assert self._connection is not None
         return self._connection

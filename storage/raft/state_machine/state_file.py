@@ -1,4 +1,4 @@
-"""The file with a node's state: its contents, and how to create a new one so that it survives a power failure."""
+"""The SQLite file of a state machine: its schema, and how to create, rename and delete it safely."""
 
 from __future__ import annotations
 
@@ -18,72 +18,75 @@ from ...schema import CREATE, FORMAT, version
 from ..interface import Configuration
 from ..log import commands
 
-_APPLICATION = 0x43415652  # "CAVR", for SQLite's application_id
-_CREATE = (
+_APPLICATION_ID = 0x43415652  # "CAVR", for SQLite's application_id
+_SCHEMA = (
     *CREATE,
-    # Has one row while a state is being staged: the entry at which it began, and the last entry that is staged.
+    # Has one row during a restore: the index at which it began, and the last index that is staged.
     "CREATE TABLE staged (k TEXT PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID",
     "CREATE TABLE about (position BLOB NOT NULL, installed INTEGER NOT NULL, members BLOB NOT NULL,"
     " members_index INTEGER NOT NULL)",
-    f"PRAGMA application_id = {_APPLICATION}",
+    f"PRAGMA application_id = {_APPLICATION_ID}",
 )
 POSITION = struct.Struct(">QQ")  # index and term
-_LOOK = 0.5  # seconds between checks whether an old state is still in use
+_IN_USE_POLL_INTERVAL_SECONDS = 0.5
 
 
 def create(path: Path, index: int) -> None:
-    """Create an empty state as of ``index``, replacing the file at ``path``."""
+    """Create an empty state machine at ``index``, replacing any file at ``path``."""
     remove(path)
-    empty(path)
-    with closing(sqlite3.connect(path, isolation_level=None)) as new:
-        new.execute("PRAGMA journal_mode = WAL")
-        new.execute("PRAGMA synchronous = FULL")
-        new.execute("BEGIN IMMEDIATE")
-        for statement in _CREATE:
-            new.execute(statement)
-        new.execute("INSERT INTO about VALUES (?, ?, ?, ?)", (POSITION.pack(index, 0), 0, *packed(Configuration())))
-        new.execute("COMMIT")
+    create_empty(path)
+    with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+        connection.execute("PRAGMA journal_mode = WAL")
+        connection.execute("PRAGMA synchronous = FULL")
+        connection.execute("BEGIN IMMEDIATE")
+        for statement in _SCHEMA:
+            connection.execute(statement)
+        connection.execute(
+            "INSERT INTO about VALUES (?, ?, ?, ?)",
+            (POSITION.pack(index, 0), 0, *configuration_columns(Configuration())),
+        )
+        connection.execute("COMMIT")
 
 
 def check(path: Path, connection: sqlite3.Connection) -> None:
-    """Raise StoreError if this is not a file with Caveau's state."""
+    """Raise StoreError if the database belongs to another application or to a newer version of Caveau."""
     ((application,),) = connection.execute("PRAGMA application_id")
-    if application != _APPLICATION or version(connection) > FORMAT:
-        what = "of another program" if application != _APPLICATION else "written by a newer Caveau"
-        raise StoreError(f"{path} is {what}")
+    if application != _APPLICATION_ID or version(connection) > FORMAT:
+        origin = "of another program" if application != _APPLICATION_ID else "written by a newer Caveau"
+        raise StoreError(f"{path} is {origin}")
 
 
-def empty(path: Path) -> None:
-    """Create an empty file for the owner only. SQLite itself would follow the umask."""
+def create_empty(path: Path) -> None:
+    """Create an empty file with mode 0600. SQLite itself would follow the umask."""
     os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
 
 
-def rename(path: Path, name: Path) -> None:
+def rename_durably(path: Path, target: Path) -> None:
     """Rename a file durably. Its last connection must be closed, so that all data is in this file."""
     sync_path(path)
-    path.rename(name)
-    sync_path(name.parent)
+    path.rename(target)
+    sync_path(target.parent)
 
 
 def remove(path: Path) -> None:
-    """Delete a file, and the files that SQLite has created next to it."""
+    """Delete a database file, with its WAL, shared-memory and journal files."""
     for suffix in ("", "-wal", "-shm", "-journal"):
         path.with_name(path.name + suffix).unlink(missing_ok=True)
 
 
 def discard(path: Path, in_use: Callable[[], object] = lambda: False) -> None:
-    """Delete a state. Its space is returned in the background, as soon as it is not ``in_use``."""
+    """Unlink a database now, and free its disk space in the background as soon as ``in_use`` returns a false value."""
     descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     remove(path)
 
-    def close() -> None:
+    def free_space() -> None:
         while in_use():
-            time.sleep(_LOOK)
+            time.sleep(_IN_USE_POLL_INTERVAL_SECONDS)
         give_back(descriptor)
 
-    Thread(target=close, name="old state", daemon=True).start()
+    Thread(target=free_space, name="old state", daemon=True).start()
 
 
-def packed(members: Configuration) -> tuple[bytes, int]:
-    """The members in the format of the table ``about``."""
-    return commands.configuration(members), members.index
+def configuration_columns(configuration: Configuration) -> tuple[bytes, int]:
+    """Return the values of the columns ``members`` and ``members_index`` of the table ``about``."""
+    return commands.encode_configuration(configuration), configuration.index

@@ -1,6 +1,6 @@
-"""Writes the file of a state, and at the same time moves SQLite's log into it.
+"""Writes to the SQLite file of a state machine, and checkpoints SQLite's own WAL concurrently.
 
-SQLite restarts its log, so that it does not grow, if all of it is moved while nobody is writing.
+SQLite restarts its WAL, which keeps it from growing, if a checkpoint completes while nobody is writing.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ...copying import SLICE
 from ...mover import Mover
 from ...schema import convert
 from ...table import ERASE, PAGES, insert
-from . import state_file as file
+from . import state_file
 from .state_file import POSITION
 
 Rows = Mapping[str, bytes | None]
@@ -25,38 +25,38 @@ Position = tuple[int, int]
 Statement = tuple[str, Sequence[Sequence[object]]]
 """A statement, and the sets of values with which it is run."""
 
-_TOGETHER, _FEW = 256, 8
-"""Number of rows in a statement: the maximum, and the number below which smaller statements are not worthwhile. Between
-two statements, the thread has to get the GIL, for which it competes with others."""
+_MAX_ROWS_PER_STATEMENT, _MIN_ROWS_PER_STATEMENT = 256, 8
+"""Large statements are faster, because between two statements the thread has to compete for the GIL."""
 _PAGE_BITS = 12
-_LONG = 4000 << _PAGE_BITS
-"""Maximum size in bytes of SQLite's log after a restart of the log."""
-_DUE = 250
-"""The log is moved after this many written pages. After a power failure, a restart has to repeat at most this much. A
-commit that syncs at the same time waits for at most this many pages."""
+_MAX_IDLE_WAL_BYTES = 4000 << _PAGE_BITS
+"""The size to which SQLite's WAL is gradually truncated after it has grown."""
+_CHECKPOINT_INTERVAL_PAGES = 250
+"""Limits how much a restart has to replay after a power failure, and how long a checkpoint delays a concurrent fsync of
+the Raft log."""
 
 
 class Writer:
-    """The writer of one file. Raises sqlite3.Error and OSError. Neither ``write`` nor ``move`` may be called by two
-    threads at once."""
+    """The writer of one file. Raises sqlite3.Error and OSError. ``write`` and ``checkpoint`` may run concurrently with
+    each other, but not with themselves."""
 
     def __init__(self, path: Path) -> None:
-        """Raises StoreError if this is not a file with Caveau's state."""
+        """Raises StoreError if the file is not a state machine that this version can read."""
         self.path = path
         self.connection = self._connect()
         try:
-            file.check(path, self.connection)
+            state_file.check(path, self.connection)
             convert(self.connection)
         except BaseException:
             self.connection.close()
             raise
-        self._mover = Mover(path)
+        self._checkpointer = Mover(path)
         # Stays open, because closing any descriptor of a file releases SQLite's locks on it (fcntl(2)).
-        self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
-        self._written = 0  # approximate number of pages
-        self._anew = False  # SQLite restarts its log with the next write
+        self._descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+        self._dirty_pages = 0  # approximate number of pages
+        self._wal_will_restart = False  # SQLite restarts its log with the next write
 
     def _connect(self) -> sqlite3.Connection:
+        """Open a connection that neither syncs its commits nor checkpoints automatically."""
         connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=24)
         for pragma in ("synchronous = NORMAL", "checkpoint_fullfsync = ON", "wal_autocheckpoint = 0"):
             connection.execute(f"PRAGMA {pragma}")
@@ -64,64 +64,64 @@ class Writer:
         connection.execute(ERASE)
         return connection
 
-    def write(self, rows: Rows, position: Position, besides: Iterable[Statement] = ()) -> None:
-        """Write everything or nothing."""
-        if self._anew:
-            self._shorten()
-        self.run(
+    def write(self, rows: Rows, position: Position, extra_statements: Iterable[Statement] = ()) -> None:
+        """Write ``rows``, the extra statements and the new position in one transaction."""
+        if self._wal_will_restart:
+            self._shrink_wal()
+        self.execute(
             [
-                *((statement, [values]) for statement, values in map(insert, _parts(sorted(rows.items())))),
-                *besides,
+                *((statement, [values]) for statement, values in map(insert, _split_rows(sorted(rows.items())))),
+                *extra_statements,
                 ("UPDATE about SET position = ?", [(POSITION.pack(*position),)]),
             ]
         )
-        self._written += len(rows) + 1 + (sum(len(value or b"") for value in rows.values()) >> _PAGE_BITS)
+        self._dirty_pages += len(rows) + 1 + (sum(len(value or b"") for value in rows.values()) >> _PAGE_BITS)
 
-    def run(self, todo: Iterable[Statement]) -> None:
-        """Run statements in one transaction."""
+    def execute(self, statements: Iterable[Statement]) -> None:
+        """Execute statements in one transaction."""
         connection = self.connection
         connection.execute("BEGIN IMMEDIATE")
         try:
-            for statement, values in todo:
+            for statement, values in statements:
                 connection.executemany(statement, values)
             connection.execute("COMMIT")
         except BaseException:
             connection.rollback()
             raise
 
-    def _shorten(self) -> None:
-        """Make SQLite truncate its log if it has grown while the state was copied. This happens in small steps, because
-        others need the disk too."""
-        self._anew = False
-        limit = max(self._log().stat().st_size - SLICE, _LONG)
+    def _shrink_wal(self) -> None:
+        """Make SQLite truncate its WAL by one step, in case it grew during a copy. Small steps leave the disk
+        available."""
+        self._wal_will_restart = False
+        limit = max(self._wal_path().stat().st_size - SLICE, _MAX_IDLE_WAL_BYTES)
         self.connection.execute(f"PRAGMA journal_size_limit = {limit}").fetchall()
 
     @property
-    def due(self) -> bool:
-        """Whether it is time to ``move``."""
-        return self._written >= _DUE
+    def checkpoint_due(self) -> bool:
+        """Whether enough pages have been written since the last checkpoint."""
+        return self._dirty_pages >= _CHECKPOINT_INTERVAL_PAGES
 
-    def move(self) -> None:
-        """Make everything durable that was written before the call."""
-        self._written = 0
-        sync_path(self._log())
-        pages, moved = self._mover.move()
-        self._anew = moved == pages  # while the state is being copied, little can be moved
+    def checkpoint(self) -> None:
+        """Make all earlier writes durable, and copy as much of SQLite's WAL as possible into the database file."""
+        self._dirty_pages = 0
+        sync_path(self._wal_path())
+        pages, checkpointed = self._checkpointer.move()
+        self._wal_will_restart = checkpointed == pages  # a copy in progress blocks most of it
 
-    def _log(self) -> Path:
+    def _wal_path(self) -> Path:
         return Path(f"{self.path}-wal")
 
     def close(self) -> None:
-        self._mover.close()
+        self._checkpointer.close()
         self.connection.close()
-        os.close(self._file)
+        os.close(self._descriptor)
 
 
-def _parts(rows: Sequence[Row]) -> Iterator[Sequence[Row]]:
-    """Split ``rows`` into parts with only a few different lengths: SQLite keeps a prepared statement for each length,
-    together with the last values."""
-    at = 0
-    while left := len(rows) - at:
-        size = min(_TOGETHER, max(_FEW, 1 << left.bit_length() - 1))
-        yield rows[at : at + size]
-        at += min(size, left)
+def _split_rows(rows: Sequence[Row]) -> Iterator[Sequence[Row]]:
+    """Split ``rows`` into slices of only a few different lengths, because SQLite caches a prepared statement for each
+    length, together with its last values."""
+    start = 0
+    while remaining := len(rows) - start:
+        size = min(_MAX_ROWS_PER_STATEMENT, max(_MIN_ROWS_PER_STATEMENT, 1 << remaining.bit_length() - 1))
+        yield rows[start : start + size]
+        start += min(size, remaining)

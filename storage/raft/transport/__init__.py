@@ -1,1 +1,2 @@
-"""The messages between nodes, their wire format, and the connections that carry them."""
+"""Communication between nodes: typed ``messages``, their ``codec``, the transport interface in ``base``, and its
+implementation with mutual ``tls``."""

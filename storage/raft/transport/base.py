@@ -1,4 +1,4 @@
-"""The interface for sending messages to other nodes and receiving them."""
+"""The interface through which a node sends and receives messages."""
 
 from __future__ import annotations
 
@@ -10,43 +10,45 @@ from .messages import Message
 
 
 class Receiver(Protocol):
-    """Receives events on the event loop. The transport has verified the identity of ``node``."""
+    """Receives a transport's events on the event loop. The transport has authenticated the peer."""
 
-    def received(self, node: str, message: Message) -> None: ...
+    def on_message(self, sender: str, message: Message) -> None:
+        """Handle a message that the codec has validated."""
 
-    def connected(self, node: str, is_there: bool) -> None: ...
+    def on_connection_change(self, peer: str, connected: bool) -> None:
+        """Handle the opening of the first connection to ``peer``, or the loss of the last one."""
 
 
 class Transport(Protocol):
-    """Messages to a node arrive in order, complete and at most once; otherwise the connection is reported as lost."""
+    """Delivers the messages to a peer in order, intact and at most once, or else reports the connection as lost."""
+
+    async def start(self, receiver: Receiver) -> None:
+        """Start to accept and open connections, and report their events to ``receiver``."""
+
+    def set_peers(self, peers: Sequence[Server]) -> None:
+        """Maintain connections to these peers, and stop dialing any others."""
+
+    def send(self, peer: str, message: Message) -> None:
+        """Send a message, or drop it if ``peer`` is not connected."""
+
+    def can_send(self, peer: str) -> bool:
+        """Return whether ``peer`` is connected and its send buffer has space (flow control)."""
+        ...
+
+    async def close(self) -> None:
+        """Close all connections. The transport can be started again."""
+
+
+class NullTransport:
+    """The ``Transport`` of a node without peers. It drops every message."""
 
     async def start(self, receiver: Receiver) -> None: ...
 
-    def reach(self, others: Sequence[Server]) -> None:
-        """Keep connections to these nodes, and to no others."""
-        ...
+    def set_peers(self, peers: Sequence[Server]) -> None: ...
 
-    def send(self, node: str, message: Message) -> None:
-        """Send a message. It is dropped if there is no connection."""
-        ...
+    def send(self, peer: str, message: Message) -> None: ...
 
-    def room(self, node: str) -> bool:
-        """Whether more can be sent immediately, or too much is already queued."""
-        ...
-
-    async def close(self) -> None: ...
-
-
-class Alone:
-    """The ``Transport`` of a node without others."""
-
-    async def start(self, receiver: Receiver) -> None: ...
-
-    def reach(self, others: Sequence[Server]) -> None: ...
-
-    def send(self, node: str, message: Message) -> None: ...
-
-    def room(self, node: str) -> bool:
+    def can_send(self, peer: str) -> bool:
         return False
 
     async def close(self) -> None: ...

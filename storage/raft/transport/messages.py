@@ -1,112 +1,180 @@
-"""The messages between nodes are msgpack maps. The shape of each is checked before its contents are used.
+"""The messages between nodes, named as in the Raft paper, the Raft dissertation and etcd.
 
-Later versions can send further fields and types of messages, which older nodes ignore. So a cluster must also work if
-these do not arrive. Nodes up to commit 8a6bddb close the connection instead.
+No message names its sender, because the transport authenticates it. ``codec`` maps these classes to the wire format.
 """
 
 from __future__ import annotations
 
-from typing import Any
-
-import msgpack
-
+from ....framework.records import dataclass
 from ..log.wal import Entry
 
-Message = dict[str, Any]
-
-LONGEST = 64 << 20
-"""Maximum size of a message in bytes."""
-
-_SHAPES: dict[str, dict[str, type]] = {
-    "append_entries": {
-        "term": int,
-        "commit_index": int,
-        "entries": list,
-        "prevLogIdx": int,
-        "prevLogTerm": int,
-        "seq": int,
-        "sent": float,  # time on the leader's clock, returned in the answer
-        "lease": float,  # for this number of seconds, the receiver votes for no other leader
-        "timeout": float,  # seconds of silence before an election
-    },
-    "next_node_idx": {
-        "term": int,
-        "next_node_idx": int,
-        "reset": bool,
-        "success": bool,
-        "seq": int,
-        "sent": float,
-        "fsync": float,
-    },
-    "confirmed": {"term": int, "index": int},  # the receiver has told this leader that it has the entry on disk
-    "request_vote": {"term": int, "last_log_index": int, "last_log_term": int, "transfer": bool},
-    "response_vote": {"term": int},
-    "ask_vote": {"term": int, "last_log_index": int, "last_log_term": int},
-    "would_vote": {"term": int, "granted": bool},
-    "newer_term": {"term": int},
-    "timeout_now": {"term": int},
-    "removed": {"index": int},  # the receiver is no longer a member from this entry on
-    "read_index": {"id": int},
-    "read_answer": {"id": int, "index": int},
-    "snapshot": {
-        "term": int,
-        "number": int,
-        "index": int,
-        "last_term": int,
-        "members": bytes,
-        "members_index": int,
-        "size": int,
-        "offset": int,
-        "data": bytes,
-        "sha256": bytes,  # hash of the whole state, sent with the last part
-    },
-    "snapshot_ack": {"term": int, "number": int, "offset": int},
-}
+# Leader election
 
 
-class Malformed(ValueError):
-    """Not a valid message. The connection on which it arrived must be closed."""
+@dataclass(frozen=True, slots=True)
+class RequestVote:
+    """A candidate's request for a vote in ``term`` (§5.2)."""
+
+    term: int
+    last_log_index: int
+    last_log_term: int
+    leadership_transfer: bool = False
+    """The leader has sent TimeoutNow to the candidate, so the receiver may vote despite the leader's lease."""
 
 
-def encode(message: Message) -> bytes:
-    packed: bytes = msgpack.packb(message)
-    return packed
+@dataclass(frozen=True, slots=True)
+class RequestVoteResponse:
+    """A granted vote. A node that withholds its vote sends nothing, or a StaleTermResponse."""
+
+    term: int
 
 
-def decode(data: bytes) -> Message | None:
-    """Return a message, or None if its type is not known. Raises Malformed."""
-    try:
-        message: Message = msgpack.unpackb(data)
-    except (ValueError, msgpack.UnpackException) as error:
-        raise Malformed(f"not msgpack: {error}") from None
-    name = message.get("type") if isinstance(message, dict) else None
-    if not isinstance(name, str):
-        raise Malformed("it has no type")
-    shape = _SHAPES.get(name)
-    if shape is None:
-        return None
-    if len(message) != len(shape) + 1:
-        message = {field: value for field, value in message.items() if field in shape or field == "type"}
-    for field, kind in shape.items():
-        value: Any = message.get(field)
-        if type(value) is not kind or (isinstance(value, int) and value < 0):
-            raise Malformed(f"{field} of {name} is wrong")
-    if "entries" in message:
-        message["entries"] = _entries(message)
-    return message
+@dataclass(frozen=True, slots=True)
+class PreVote:
+    """Asks whether the receiver would vote for the sender in ``term``, which the sender has not entered yet
+    (dissertation §9.6). It changes neither node's term."""
+
+    term: int
+    last_log_index: int
+    last_log_term: int
 
 
-def _entries(message: Message) -> list[Entry]:
-    """Check that the entries are consecutive, and that none has a later term than the message."""
-    index, term = message["prevLogIdx"], message["prevLogTerm"]
-    entries = []
-    for item in message["entries"]:
-        if type(item) is not list or [type(value) for value in item] != [bytes, int, int] or not item[0]:
-            raise Malformed("an entry is wrong")
-        entry = Entry(*item)
-        index += 1
-        if entry.idx != index or not term <= entry.term <= message["term"]:
-            raise Malformed("the entries do not follow one another")
-        term = entry.term
-        entries.append(entry)
-    return entries
+@dataclass(frozen=True, slots=True)
+class PreVoteResponse:
+    """The response to a PreVote. ``term`` is copied from the request."""
+
+    term: int
+    granted: bool
+
+
+@dataclass(frozen=True, slots=True)
+class StaleTermResponse:
+    """Rejects any request from an earlier term, and carries the responder's current term (§5.1)."""
+
+    term: int
+
+
+@dataclass(frozen=True, slots=True)
+class TimeoutNow:
+    """Tells the target of a leadership transfer to start an election immediately (dissertation §3.10)."""
+
+    term: int
+
+
+# Log replication
+
+
+@dataclass(frozen=True, slots=True)
+class AppendEntries:
+    """The leader's request to append ``entries`` after ``prev_log_index`` (§5.3). Without entries, a heartbeat."""
+
+    term: int
+    prev_log_index: int
+    prev_log_term: int
+    entries: list[Entry]
+    leader_commit: int
+    read_round: int
+    """The leader's latest round of heartbeats for ReadIndex. The response echoes it."""
+    sent_at: float
+    """The time on the leader's clock. The response echoes it, for the round trip and the start of the lease."""
+    lease_seconds: float
+    """How long the receiver must not vote for another node."""
+    election_timeout_seconds: float
+    """The minimum election timeout, which the leader derives from the round trips."""
+
+
+@dataclass(frozen=True, slots=True)
+class AppendEntriesResponse:
+    """A follower's response to AppendEntries."""
+
+    term: int
+    success: bool
+    next_index: int
+    """On success, the follower has the leader's entries before this index on disk. Otherwise, where to resume."""
+    conflict: bool
+    """The request failed although the follower's log is long enough: the preceding entry differs or was compacted."""
+    read_round: int
+    sent_at: float
+    fsync_seconds: float = 0.0
+    """The duration of the follower's last fsync."""
+
+
+@dataclass(frozen=True, slots=True)
+class MatchIndexCheck:
+    """Reminds a follower that it has acknowledged the log up to ``match_index``, so that it can detect lost entries."""
+
+    term: int
+    match_index: int
+
+
+# Snapshots
+
+
+@dataclass(frozen=True, slots=True)
+class InstallSnapshot:
+    """One chunk of a snapshot of ``size`` bytes, for a follower that needs compacted entries (§7)."""
+
+    term: int
+    transfer_id: int
+    last_included_index: int
+    last_included_term: int
+    configuration: bytes
+    """The configuration at ``last_included_index``, encoded like a log entry."""
+    configuration_index: int
+    size: int
+    offset: int
+    data: bytes
+    sha256: bytes
+    """The hash of the whole snapshot. Empty except in the last chunk."""
+
+
+@dataclass(frozen=True, slots=True)
+class InstallSnapshotResponse:
+    """Requests the chunk at ``next_offset``. If that is the snapshot's size, the follower needs no more of it."""
+
+    term: int
+    transfer_id: int
+    next_offset: int
+
+
+# Reads and membership
+
+
+@dataclass(frozen=True, slots=True)
+class ReadIndex:
+    """A follower's request for the index that it must apply before a linearizable read (dissertation §6.4)."""
+
+    request_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class ReadIndexResponse:
+    """The response to ReadIndex. ``index`` is 0 if the responder is not the leader."""
+
+    request_id: int
+    index: int
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRemoved:
+    """Tells the receiver that it is not part of the committed configuration at ``configuration_index``."""
+
+    configuration_index: int
+
+
+Message = (
+    RequestVote
+    | RequestVoteResponse
+    | PreVote
+    | PreVoteResponse
+    | StaleTermResponse
+    | TimeoutNow
+    | AppendEntries
+    | AppendEntriesResponse
+    | MatchIndexCheck
+    | InstallSnapshot
+    | InstallSnapshotResponse
+    | ReadIndex
+    | ReadIndexResponse
+    | NodeRemoved
+)

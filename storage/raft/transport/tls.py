@@ -1,8 +1,8 @@
-"""The transport between real nodes: mutual TLS with frames that consist of a length and a message.
+"""The transport between real nodes: length-prefixed messages over mutual TLS.
 
-A peer is identified by its certificate, never by what it sends. The TLS contexts verify that the certificate belongs to
-this cluster. A node opens connections to all members with which it has none, and also uses connections that others have
-opened. A new node that does not know any members can therefore still be reached.
+A peer is identified by its certificate, never by what it sends, and the TLS contexts verify that the certificate
+belongs to this cluster. A node dials every member to which it has no connection, and also uses the connections that
+others have opened. A new node that does not know any members yet can therefore still respond.
 """
 
 from __future__ import annotations
@@ -16,117 +16,123 @@ from typing import Any, cast
 
 from ..interface import Server
 from .base import Receiver
-from .messages import LONGEST, Malformed, Message, decode, encode
+from .codec import MAX_MESSAGE_BYTES, MalformedMessage, decode, encode
+from .messages import Message
 
 _log = logging.getLogger(__name__)
 
 ALPN = "caveau-raft/1"
 """The protocol that both sides announce in the handshake, because the same port can serve other protocols too."""
 
-_DIAL = 5.0  # time limit in seconds for opening a connection, including the handshake
-_AGAIN = (0.1, 2.0)  # seconds between attempts: first, and maximum
-_UNANSWERED = 10_000  # milliseconds for which sent data may stay unacknowledged
-_WAITING = 8 << 20  # bytes that may be queued for a node before others get their turn
-_LENGTH = 4
+_CONNECT_TIMEOUT_SECONDS = 5.0  # including the TLS handshake
+_MIN_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.1, 2.0
+_TCP_USER_TIMEOUT_MILLISECONDS = 10_000
+_MAX_SEND_BUFFER_BYTES = 8 << 20  # per peer
+_LENGTH_PREFIX_BYTES = 4
 
 PeerCertificate = Mapping[str, Any]
 """The format of ``ssl.SSLSocket.getpeercert``."""
 
 
-def name_of(certificate: PeerCertificate) -> str:
-    """The id of the node to which this certificate belongs: its only DNS name (RFC 5280 section 4.2.1.6). Raises
-    ValueError."""
+def node_id_of(certificate: PeerCertificate) -> str:
+    """Return the node ID in a certificate: its only DNS name (RFC 5280 §4.2.1.6). Raises ValueError."""
     names = [value for kind, value in certificate.get("subjectAltName", ()) if kind == "DNS"]
     if len(names) != 1:
         raise ValueError("a node's certificate has one DNS name, which is its id")
     return str(names[0])
 
 
-def give_up_unanswered(transport: asyncio.BaseTransport) -> None:
-    """Make a connection end if sent data is not acknowledged. Otherwise it could hang for minutes. After a network
-    failure it would stay blocked for as long again as the failure lasted, because TCP doubles the time between its
-    attempts."""
+def set_tcp_user_timeout(transport: asyncio.BaseTransport) -> None:
+    """Make the kernel close a connection whose data stays unacknowledged. Otherwise, TCP's exponential backoff would
+    keep it blocked after a network failure for as long again as the failure lasted."""
     connection = transport.get_extra_info("socket")
     if connection is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNANSWERED)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _TCP_USER_TIMEOUT_MILLISECONDS)
 
 
-class Link(asyncio.Protocol):
-    """A connection, opened by either side."""
+class PeerConnection(asyncio.Protocol):
+    """One TLS connection to a peer, opened by either side."""
 
-    def __init__(self, owner: TlsTransport, expected: str | None) -> None:
+    def __init__(self, owner: TlsTransport, expected_peer: str | None) -> None:
         self._owner = owner
-        self._expected = expected
+        self._expected_peer = expected_peer
         self._buffer = bytearray()
         self._transport: asyncio.Transport | None = None
-        self.node = ""
+        self.peer = ""
         self.lost = asyncio.get_running_loop().create_future()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        made = cast(asyncio.Transport, transport)
+        """Register the connection, or abort it if the peer's identity or ALPN protocol is not the expected one."""
+        stream = cast(asyncio.Transport, transport)
         if not self._owner.started or self.lost.done():  # the attempt was cancelled, but the handshake continued
-            made.abort()
+            stream.abort()
             return
-        tls = made.get_extra_info("ssl_object")
+        tls = stream.get_extra_info("ssl_object")
         try:
-            node = self._owner.identify(made.get_extra_info("peercert") or {})
-            if self._expected not in (None, node):
-                raise ValueError(f"node {node} answers at the address of {self._expected}")
+            peer = self._owner.identify(stream.get_extra_info("peercert") or {})
+            if self._expected_peer not in (None, peer):
+                raise ValueError(f"node {peer} answers at the address of {self._expected_peer}")
             if tls is None or tls.selected_alpn_protocol() != ALPN:
                 raise ValueError("it does not speak this protocol")
         except ValueError as error:
             _log.warning("a connection of the cluster is refused: %s", error)
-            made.abort()
+            stream.abort()
             return
-        give_up_unanswered(made)
-        self._transport, self.node = made, node
-        self._owner.made(self)
+        set_tcp_user_timeout(stream)
+        self._transport, self.peer = stream, peer
+        self._owner.register(self)
 
     def data_received(self, data: bytes) -> None:
+        """Decode all complete frames and pass their messages to the receiver. A malformed or oversized frame closes the
+        connection."""
         buffer = self._buffer
         buffer += data
-        at = 0
+        offset = 0
         try:
-            while len(buffer) - at >= _LENGTH:
-                length = int.from_bytes(buffer[at : at + _LENGTH], "big")
-                if length > LONGEST:
-                    raise Malformed(f"{length} bytes long")
-                end = at + _LENGTH + length
+            while len(buffer) - offset >= _LENGTH_PREFIX_BYTES:
+                length = int.from_bytes(buffer[offset : offset + _LENGTH_PREFIX_BYTES], "big")
+                if length > MAX_MESSAGE_BYTES:
+                    raise MalformedMessage(f"{length} bytes long")
+                end = offset + _LENGTH_PREFIX_BYTES + length
                 if len(buffer) < end:
                     break
-                message = decode(bytes(memoryview(buffer)[at + _LENGTH : end]))
+                message = decode(bytes(memoryview(buffer)[offset + _LENGTH_PREFIX_BYTES : end]))
                 if message is not None:
-                    self._owner.receiver.received(self.node, message)
-                at = end
-        except Malformed as error:
-            _log.error("node %s sent a message that is none: %s", self.node, error)
+                    self._owner.receiver.on_message(self.peer, message)
+                offset = end
+        except MalformedMessage as error:
+            _log.error("node %s sent a message that is none: %s", self.peer, error)
             self.close()
             return
-        del buffer[:at]
+        del buffer[:offset]
 
     def connection_lost(self, error: Exception | None) -> None:
-        if self.node:
-            self._owner.ended(self)
+        """Unregister the connection, and resolve ``lost``. Idempotent."""
+        if self.peer:
+            self._owner.unregister(self)
         if not self.lost.done():
             self.lost.set_result(None)
 
     def send(self, data: bytes) -> None:
+        """Write ``data`` as one length-prefixed frame."""
         if self._transport is not None:
             # ``writelines`` would encrypt the two parts one by one, which takes longer than to join them.
-            self._transport.write(len(data).to_bytes(_LENGTH, "big") + data)
+            self._transport.write(len(data).to_bytes(_LENGTH_PREFIX_BYTES, "big") + data)
 
     @property
-    def waiting(self) -> int:
+    def buffered_bytes(self) -> int:
+        """The number of bytes in the send buffer."""
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     def close(self) -> None:
+        """Abort the connection, and discard buffered data."""
         self._buffer.clear()
         if self._transport is not None:
             self._transport.abort()
 
 
 class TlsTransport:
-    """A ``Transport``."""
+    """A ``Transport`` over mutual TLS."""
 
     receiver: Receiver
 
@@ -135,12 +141,11 @@ class TlsTransport:
         client: ssl.SSLContext,
         server: ssl.SSLContext,
         listen: tuple[str, int] | None = None,
-        identify: Callable[[PeerCertificate], str] = name_of,
+        identify: Callable[[PeerCertificate], str] = node_id_of,
     ) -> None:
-        """The contexts contain this node's certificate, require one from the peer, and verify that it belongs to the
-        cluster. Certificates loaded into them later apply to later connections. ``listen``: host and port; if there is
-        none, pass accepted connections to ``protocol``. ``identify``: returns the id of a node from its certificate;
-        raises ValueError."""
+        """Both contexts must present this node's certificate and verify the peer's; raises ValueError if they do not
+        require one. Without a host and port in ``listen``, the caller accepts connections and passes them to
+        ``protocol``. ``identify`` returns the node ID in a certificate, or raises ValueError."""
         for context in (client, server):
             if context.verify_mode is not ssl.CERT_REQUIRED:
                 raise ValueError("nodes must prove who they are to each other")
@@ -149,56 +154,60 @@ class TlsTransport:
         self._client, self._server = client, server
         self._listen = listen
         self._listener: asyncio.Server | None = None
-        self._links: dict[str, list[Link]] = {}
+        self._connections: dict[str, list[PeerConnection]] = {}
         self._dialing: dict[str, tuple[str, asyncio.Task[None]]] = {}
-        self._others: Sequence[Server] = ()
+        self._peers: Sequence[Server] = ()
         self.started = False  # and not closed yet
 
-    def use(self, client: ssl.SSLContext, server: ssl.SSLContext) -> None:
+    def set_contexts(self, client: ssl.SSLContext, server: ssl.SSLContext) -> None:
         """Use these contexts for new connections."""
         self._client, self._server = client, server
 
     async def start(self, receiver: Receiver) -> None:
-        """Raises OSError if the port is not available."""
+        """Start to listen and to dial the peers. Raises OSError if the port is not available."""
         self.receiver = receiver
         self.started = True
         loop = asyncio.get_running_loop()
         if self._listen is not None:
             host, port = self._listen
             self._listener = await loop.create_server(
-                self.protocol, host, port, ssl=self._server, ssl_handshake_timeout=_DIAL
+                self.protocol, host, port, ssl=self._server, ssl_handshake_timeout=_CONNECT_TIMEOUT_SECONDS
             )
-        self.reach(self._others)
+        self.set_peers(self._peers)
 
-    def protocol(self) -> Link:
-        """The protocol for a connection that was accepted with this transport's server context."""
-        return Link(self, None)
+    def protocol(self) -> PeerConnection:
+        """Create the protocol for a connection that was accepted with this transport's server context."""
+        return PeerConnection(self, None)
 
-    def reach(self, others: Sequence[Server]) -> None:
-        self._others = others
+    def set_peers(self, peers: Sequence[Server]) -> None:
+        """Start to dial new peers, and disconnect from those that were removed or have a new address."""
+        self._peers = peers
         if not self.started:
             return
-        wanted = {server.id: server.address for server in others}
-        for node, (address, task) in list(self._dialing.items()):
-            if wanted.get(node) != address:
+        addresses = {server.id: server.address for server in peers}
+        for peer, (address, task) in list(self._dialing.items()):
+            if addresses.get(peer) != address:
                 task.cancel()
-                del self._dialing[node]
-                for link in self._links.get(node, ()):
-                    link.close()
-        for node, address in wanted.items():
-            if node not in self._dialing:
-                self._dialing[node] = address, asyncio.create_task(self._dial(node, address))
+                del self._dialing[peer]
+                for connection in self._connections.get(peer, ()):
+                    connection.close()
+        for peer, address in addresses.items():
+            if peer not in self._dialing:
+                self._dialing[peer] = address, asyncio.create_task(self._dial(peer, address))
 
-    def send(self, node: str, message: Message) -> None:
-        links = self._links.get(node)
-        if links:
-            links[-1].send(encode(message))
+    def send(self, peer: str, message: Message) -> None:
+        """Send a message on the newest connection to ``peer``, or drop it if there is none."""
+        connections = self._connections.get(peer)
+        if connections:
+            connections[-1].send(encode(message))
 
-    def room(self, node: str) -> bool:
-        links = self._links.get(node)
-        return links is not None and links[-1].waiting < _WAITING
+    def can_send(self, peer: str) -> bool:
+        """Return whether ``peer`` is connected and its send buffer is below the limit."""
+        connections = self._connections.get(peer)
+        return connections is not None and connections[-1].buffered_bytes < _MAX_SEND_BUFFER_BYTES
 
     async def close(self) -> None:
+        """Stop listening and dialing, abort all connections, and wait until they are closed."""
         self.started = False
         if self._listener is not None:
             self._listener.close()
@@ -207,59 +216,65 @@ class TlsTransport:
         self._dialing.clear()
         for task in tasks:
             task.cancel()
-        links = [link for links in self._links.values() for link in links]
-        for link in links:
-            link.close()
-        await asyncio.gather(*tasks, *(link.lost for link in links), return_exceptions=True)
+        connections = [connection for connections in self._connections.values() for connection in connections]
+        for connection in connections:
+            connection.close()
+        await asyncio.gather(*tasks, *(connection.lost for connection in connections), return_exceptions=True)
 
-    # What the links say
+    # Called by the connections
 
-    def made(self, link: Link) -> None:
-        links = self._links.setdefault(link.node, [])
-        links.append(link)
-        if len(links) == 1:
-            self.receiver.connected(link.node, True)
+    def register(self, connection: PeerConnection) -> None:
+        """Add an authenticated connection, and notify the receiver if it is the first one to its peer."""
+        connections = self._connections.setdefault(connection.peer, [])
+        connections.append(connection)
+        if len(connections) == 1:
+            self.receiver.on_connection_change(connection.peer, True)
 
-    def ended(self, link: Link) -> None:
-        links = self._links.get(link.node, [])
-        if link not in links:  # this was already called
+    def unregister(self, connection: PeerConnection) -> None:
+        """Remove a closed connection, and notify the receiver if it was the last one to its peer."""
+        connections = self._connections.get(connection.peer, [])
+        if connection not in connections:  # this was already called
             return
-        links.remove(link)
-        if not links:
-            del self._links[link.node]
-            self.receiver.connected(link.node, False)
+        connections.remove(connection)
+        if not connections:
+            del self._connections[connection.peer]
+            self.receiver.on_connection_change(connection.peer, False)
 
-    async def _dial(self, node: str, address: str) -> None:
-        pause, most = _AGAIN
-        refused = ""
+    async def _dial(self, peer: str, address: str) -> None:
+        """Reconnect to ``peer`` with exponential backoff whenever there is no connection, until cancelled."""
+        backoff = _MIN_BACKOFF_SECONDS
+        logged_rejection = ""
         while True:
-            links = self._links.get(node)
-            if links:
-                await asyncio.wait([links[-1].lost])
-                pause = _AGAIN[0]
+            connections = self._connections.get(peer)
+            if connections:
+                await asyncio.wait([connections[-1].lost])
+                backoff = _MIN_BACKOFF_SECONDS
                 continue
             try:
-                await self._connect(node, address)
+                await self._connect(peer, address)
             except (OSError, ValueError, TimeoutError) as error:  # includes ssl.SSLError
-                _log.debug("node %s at %s cannot be reached: %s", node, address, error)
-                if isinstance(error, ssl.SSLCertVerificationError) and error.verify_message != refused:
-                    refused = error.verify_message
-                    _log.warning("the certificate of node %s at %s is not accepted: %s", node, address, refused)
-            if node not in self._links:
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, most)
+                _log.debug("node %s at %s cannot be reached: %s", peer, address, error)
+                if isinstance(error, ssl.SSLCertVerificationError) and error.verify_message != logged_rejection:
+                    logged_rejection = error.verify_message
+                    _log.warning(
+                        "the certificate of node %s at %s is not accepted: %s", peer, address, logged_rejection
+                    )
+            if peer not in self._connections:
+                await asyncio.sleep(backoff)
+                backoff = min(2 * backoff, _MAX_BACKOFF_SECONDS)
 
-    async def _connect(self, node: str, address: str) -> None:
+    async def _connect(self, peer: str, address: str) -> None:
+        """Make one attempt to connect to ``peer``, with a timeout that includes the TLS handshake."""
         host, _, port = address.rpartition(":")
         host = host.strip("[]")
-        link = Link(self, node)
+        connection = PeerConnection(self, peer)
         try:
-            async with asyncio.timeout(_DIAL):
+            async with asyncio.timeout(_CONNECT_TIMEOUT_SECONDS):
                 await asyncio.get_running_loop().create_connection(
-                    lambda: link, host, int(port), ssl=self._client, server_hostname=host
+                    lambda: connection, host, int(port), ssl=self._client, server_hostname=host
                 )
         except BaseException:
-            # The connection may have been made at the last moment. uvloop then closes it, but does not tell the link.
-            link.close()
-            link.connection_lost(None)
+            # The connection may have just been made. uvloop then closes it, without notifying the protocol.
+            connection.close()
+            connection.connection_lost(None)
             raise

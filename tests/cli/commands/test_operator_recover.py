@@ -46,7 +46,7 @@ def test_the_most_recent_survivor_continues_alone(caveau, survivors):
     assert "a at 127.0.0.1:8201" in ran.out
     assert "Success! b is now a cluster of one node" in ran.out
     assert "1 of 3 voters cannot be compared" in ran.err
-    assert inspect(ahead).members.servers == (Server("b", "127.0.0.1:9"),)
+    assert inspect(ahead).configuration.servers == (Server("b", "127.0.0.1:9"),)
     asyncio.run(grow(ahead, "b", 1))
 
 
@@ -55,14 +55,14 @@ def test_a_newer_log_is_not_lost(caveau, survivors):
     ran = caveau("operator", "raft", "recover", "-yes", str(behind), str(ahead))
     assert ran.code == 1
     assert f"Refused: {ahead} has a newer log" in ran.err
-    assert len(inspect(behind).members.servers) == 3
+    assert len(inspect(behind).configuration.servers) == 3
 
 
 def test_nothing_without_a_yes(caveau, survivors):
     behind, _ = survivors
     ran = caveau("operator", "raft", "recover", str(behind), stdin="\n")
     assert (ran.code, ran.err.splitlines()[-1]) == (1, "Nothing was changed.")
-    assert len(inspect(behind).members.servers) == 3
+    assert len(inspect(behind).configuration.servers) == 3
 
 
 def test_whose_directory_it_is(caveau, survivors):
@@ -73,7 +73,7 @@ def test_whose_directory_it_is(caveau, survivors):
     assert "-node-id must be one of the members of the cluster: a, b, c" in ran.err
     assert caveau("operator", "raft", "recover", "-yes", "-node-id=x", str(behind)).code == 1
     assert caveau("operator", "raft", "recover", "-yes", "-node-id=a", str(behind)).code == 0
-    assert [server.id for server in inspect(behind).members.servers] == ["a"]
+    assert [server.id for server in inspect(behind).configuration.servers] == ["a"]
 
 
 def test_a_directory_without_a_node_is_refused(caveau, tmp_path):

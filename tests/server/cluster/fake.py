@@ -38,12 +38,12 @@ class Log:
             old.lose()
         for each in self.engines:
             if each is not engine:
-                each.tell(lambda listener: listener.following(self.term, engine and engine.server))
+                each.tell(lambda listener: listener.on_follower(self.term, engine and engine.server))
                 if each.awake:
                     asyncio.get_running_loop().call_soon(each.catch_up)
         if engine is not None:
             engine.catch_up()
-            engine.tell(lambda listener: listener.leading(self.term))
+            engine.tell(lambda listener: listener.on_leader_ready(self.term))
 
     def append(self, batch: Batch) -> int:
         self.entries.append(dict(batch))
@@ -60,7 +60,7 @@ class Engine:
         self._log = log
         self.table = InmemStore()
         self.server = Server(name, f"{name}:8201")
-        self.index = 0
+        self.last_applied = 0
         self.awake = True
         self.reached = asyncio.Event()
         self.asked = 0  # read indexes
@@ -75,20 +75,20 @@ class Engine:
 
     def lose(self) -> None:
         leader = self._log.leader
-        self.tell(lambda listener: listener.following(self._log.term, leader and leader.server))
+        self.tell(lambda listener: listener.on_follower(self._log.term, leader and leader.server))
 
     def remove(self) -> None:
         self.removed = True
-        self.tell(lambda listener: listener.failed("this node was removed"))
+        self.tell(lambda listener: listener.on_failure("this node was removed"))
 
     def catch_up(self) -> None:
-        new, start = self._log.entries[self.index :], self.index
+        new, start = self._log.entries[self.last_applied :], self.last_applied
         for batch in new:
             self.table.commit(batch)
-        self.index += len(new)
+        self.last_applied += len(new)
         if new:
             keys = {key for batch in new for key in batch}
-            self.tell(lambda listener: listener.applied(start + len(new), keys))
+            self.tell(lambda listener: listener.on_applied(start + len(new), keys))
         reached, self.reached = self.reached, asyncio.Event()
         reached.set()
 
@@ -96,11 +96,20 @@ class Engine:
 
     @property
     def status(self) -> Status:
-        role = Role.LEADER if self.leading else Role.FOLLOWER
+        role = Role.LEADER if self.is_leader else Role.FOLLOWER
         last = len(self._log.entries)
         members = Configuration(tuple(each.server for each in self._log.engines), 1)
         return Status(
-            self.server.id, role, self._log.term, self.leader, 0, last, last, self.index, members, removed=self.removed
+            self.server.id,
+            role,
+            self._log.term,
+            self.leader,
+            0,
+            last,
+            last,
+            self.last_applied,
+            members,
+            removed=self.removed,
         )
 
     @property
@@ -108,17 +117,17 @@ class Engine:
         return self._log.leader and self._log.leader.server
 
     @property
-    def leading(self) -> bool:
+    def is_leader(self) -> bool:
         return self._log.leader is self
 
     @property
-    def current(self) -> bool:
-        return self.leading and self.index == len(self._log.entries)
+    def can_read_locally(self) -> bool:
+        return self.is_leader and self.last_applied == len(self._log.entries)
 
-    def has_fallen_silent(self, leader: str) -> bool:
+    def leader_timed_out(self, leader: str) -> bool:
         return False
 
-    async def transfer(self, node: str | None = None) -> None:
+    async def transfer_leadership(self, node: str | None = None) -> None:
         self._log.lead(next(each for each in self._log.engines if each is not self))
 
     def subscribe(self, listener: Listener) -> None:
@@ -126,7 +135,7 @@ class Engine:
 
     def propose(self, batch: Batch) -> asyncio.Future[int]:
         done: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        if not self.leading:
+        if not self.is_leader:
             done.set_exception(NotLeader(self.leader))
             return done
         index = self._log.append(batch)
@@ -135,23 +144,23 @@ class Engine:
             self._log.lead(None)
             return done
         self.table.commit(batch)
-        self.index = index
+        self.last_applied = index
         asyncio.get_running_loop().call_soon(lambda: done.done() or done.set_result(index))
         return done
 
-    async def current_index(self) -> int:
+    async def fetch_read_index(self) -> int:
         self.asked += 1
         if self._log.leader is None:
             raise NotLeader(None)
         return len(self._log.entries)
 
     async def read_index(self) -> int:
-        index = await self.current_index()
-        await self.applied(index)
+        index = await self.fetch_read_index()
+        await self.wait_until_applied(index)
         return index
 
-    async def applied(self, index: int) -> None:
-        while self.index < index:
+    async def wait_until_applied(self, index: int) -> None:
+        while self.last_applied < index:
             await self.reached.wait()
 
 
@@ -202,7 +211,7 @@ class Link:
         return ()
 
     async def step_down(self) -> None:
-        await self._engine.transfer()
+        await self._engine.transfer_leadership()
 
     async def ask(self, server: Server, *, again: bool = True) -> Description | None:
         return Description(server.id, server.id, f"http://{server.id}:8200", "", "")

@@ -100,7 +100,7 @@ class Member:
 
     @property
     def leads(self) -> bool:
-        return self.cluster.engine.leading
+        return self.cluster.engine.is_leader
 
     async def stop(self) -> None:
         await self.seal.seal()
@@ -158,4 +158,4 @@ async def cluster(
 
 def _caught_up(leader: Member, other: Member) -> bool:
     ahead = leader.cluster.engine.status
-    return other.cluster.engine.status.applied >= ahead.commit
+    return other.cluster.engine.status.last_applied >= ahead.commit_index

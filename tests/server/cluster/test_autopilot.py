@@ -13,9 +13,9 @@ from caveau.storage.raft.interface import Configuration, Peer, Role, Server, Sta
 
 
 class Engine:
-    """``leading`` from the beginning, as ``a``."""
+    """``is_leader`` from the beginning, as ``a``."""
 
-    leading = True
+    is_leader = True
 
     def __init__(self, *servers: Server) -> None:
         self.servers = {"a": Server("a", "a:1")} | {server.id: server for server in servers}
@@ -146,5 +146,5 @@ async def test_metrics_show_how_many_members_can_fail():
         "autopilot.healthy": 0, "autopilot.failure_tolerance": 0,
         "autopilot.node.healthy a": 1, "autopilot.node.healthy b": 1, "autopilot.node.healthy c": 0,
     }  # fmt: skip
-    cluster.engine.leading = False
+    cluster.engine.is_leader = False
     assert not shown()

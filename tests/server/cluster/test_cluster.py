@@ -101,7 +101,7 @@ async def test_a_join_token_is_good_for_one_node_and_a_time(tmp_path):
         await b.join(a, token=token)
         with pytest.raises(InvalidRequest, match=r"has joined a cluster|already initialized"):
             await initialize(b.seal, secret_shares=1, secret_threshold=1)
-        await until(lambda: b.cluster.engine.status.applied >= a.cluster.engine.status.commit)
+        await until(lambda: b.cluster.engine.status.last_applied >= a.cluster.engine.status.commit_index)
         assert b.seal.sealed  # it has everything, and nobody gave it a key
         await b.seal.unseal(key)
         assert not b.seal.sealed
@@ -214,8 +214,8 @@ async def test_a_non_voter_that_lost_its_disk_joins_again_and_gets_everything(tm
         for folder in (tmp_path, tmp_path / "again"):
             async with members(folder, "c") as (c,):
                 await c.join(a, key, non_voter=True)
-                await until(lambda c=c: c.cluster.engine.status.applied == engine.status.last)
-                await until(lambda: [peer.match for peer in engine.status.peers] == [engine.status.last])
+                await until(lambda c=c: c.cluster.engine.status.last_applied == engine.status.last_index)
+                await until(lambda: [peer.match_index for peer in engine.status.peers] == [engine.status.last_index])
 
 
 async def test_a_new_node_votes_once_it_has_been_well_for_a_time_unless_it_never_shall(tmp_path):
@@ -223,7 +223,7 @@ async def test_a_new_node_votes_once_it_has_been_well_for_a_time_unless_it_never
         key = await a.initialize()
         await b.join(a, key)
         await c.join(a, key, non_voter=True)
-        await until(lambda: all(peer.connected and peer.match == a.cluster.engine.status.last
+        await until(lambda: all(peer.connected and peer.match_index == a.cluster.engine.status.last_index
                                 for peer in a.cluster.engine.status.peers))  # fmt: skip
         await a.cluster.autopilot.tick()
         a.clock.advance(-3600)  # which was wrong
@@ -289,7 +289,7 @@ async def test_leadership_goes_on_when_the_leader_steps_down_or_is_sealed(tmp_pa
         await third.cluster.write({"some/key": b"3"})
         await second.seal.unseal(key)  # its own certificate, from what it has
         await until(lambda: second.cluster.engine.leader is not None)
-        await until(lambda: second.cluster.engine.status.applied >= third.cluster.engine.status.commit)
+        await until(lambda: second.cluster.engine.status.last_applied >= third.cluster.engine.status.commit_index)
         assert await second.cluster.read("some/key") == b"3"
 
 

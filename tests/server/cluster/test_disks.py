@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from caveau.storage.raft.log.segment import Kind, Reader, Record, encode
+from caveau.storage.raft.log.segment import Record, RecordKind, SegmentReader, encode_record
 from caveau.tests.waiting import until
 
 from ...peers import CAVEAU, free_port
@@ -149,10 +149,12 @@ def tear(path: Path) -> None:
     """A record of which only the beginning is there."""
     data = bytearray(path.read_bytes())
     number = int(path.stem, 16)
-    reader = Reader(bytes(data), number)
+    reader = SegmentReader(bytes(data), number)
     for _ in reader:
         pass
-    record, _ = encode(Record(Kind.ENTRY, 1 << 20, 1, os.urandom(1000)), number, reader.chain, reader.offset)
+    record, _ = encode_record(
+        Record(RecordKind.ENTRY, 1 << 20, 1, os.urandom(1000)), number, reader.chain, reader.offset
+    )
     data[reader.offset : reader.offset + 100] = record[:100]
     path.write_bytes(data)
 

@@ -11,9 +11,12 @@ from caveau.storage.raft.interface import CommitTrace, FollowerTrace
 
 def test_the_stages_and_what_vault_calls_them():
     commit = CommitTrace(7, 300, 0.001, 0.002, 0.004, 0.008, 0.016, 0.031, {"b": FollowerTrace(0.014, 0.003)})
-    peers = [SimpleNamespace(connected=True, silent=0.05), SimpleNamespace(connected=False, silent=900.0)]
+    peers = [
+        SimpleNamespace(connected=True, seconds_since_contact=0.05),
+        SimpleNamespace(connected=False, seconds_since_contact=900.0),
+    ]
     metrics = Metrics()
-    engine = SimpleNamespace(commits=[commit], status=SimpleNamespace(peers=peers))
+    engine = SimpleNamespace(commit_traces=[commit], status=SimpleNamespace(peers=peers))
     measures = Measures(metrics, engine)
     measures.collect()
     engine.status.peers = []

@@ -36,7 +36,7 @@ async def test_a_node_that_has_started_again_is_opened_by_the_others(tmp_path):
         await until(lambda: not again.seal.sealed)
         assert sorted(nodes[0].opened + nodes[1].opened) == ["c"]
         await nodes[0].cluster.write({"some/key": b"value"})
-        await until(lambda: again.cluster.engine.status.applied >= nodes[0].cluster.engine.status.commit)
+        await until(lambda: again.cluster.engine.status.last_applied >= nodes[0].cluster.engine.status.commit_index)
         assert await again.cluster.read("some/key") == b"value"
 
 

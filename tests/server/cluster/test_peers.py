@@ -31,17 +31,17 @@ def again(folder: Path) -> ClusterStore:
 async def test_one_of_three_goes_on_alone(tmp_path, where, encoding):
     async with cluster(tmp_path, "a", "b", "c") as (nodes, _):
         await nodes[0].cluster.write({"k": b"v"})
-        applied = nodes[0].cluster.engine.status.applied
+        applied = nodes[0].cluster.engine.status.last_applied
     await write(tmp_path / "a" / where, orjson.dumps(GOOD).decode().encode(encoding))
     store = await asyncio.to_thread(again, tmp_path)
     await store.open()
     try:
         await store.gate.unlock()
-        await until(lambda: store.engine.leading)
+        await until(lambda: store.engine.is_leader)
         assert store.engine.status.configuration.servers == (
             Server("a", "127.0.0.1:8201"), Server("d", "h:1", voter=False),
         )  # fmt: skip
-        assert store.engine.status.applied > applied
+        assert store.engine.status.last_applied > applied
         await store.commit({"after": b"1"})
     finally:
         await store.close()

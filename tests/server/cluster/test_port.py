@@ -15,7 +15,7 @@ from caveau.framework.stored_record import to_stored
 from caveau.server.cluster import port
 from caveau.server.cluster.hello import Answering, Description
 from caveau.server.cluster.port import HELLO, Port
-from caveau.tests.storage.raft.certificates import Authority
+from caveau.tests.storage.raft.certificates import CertificateAuthority
 from caveau.tests.storage.raft.cluster import until
 
 ABOUT = Description("a", "host", "", "", "")
@@ -44,7 +44,7 @@ def introduce(transport: asyncio.Transport) -> None:
 
 @pytest.fixture
 async def opened(tmp_path: Path) -> AsyncIterator[Opened]:
-    authority = await asyncio.to_thread(Authority, tmp_path)
+    authority = await asyncio.to_thread(CertificateAuthority, tmp_path)
     client, server = await asyncio.to_thread(authority.contexts, "a")
     client.check_hostname = False
     client.set_alpn_protocols([HELLO])

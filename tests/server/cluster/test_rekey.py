@@ -22,14 +22,14 @@ async def test_new_shares_are_shown_though_another_node_leads_now(tmp_path, monk
 
         async def lose(batch: Batch) -> None:
             await real(batch)
-            await a.cluster.engine.transfer()
+            await a.cluster.engine.transfer_leadership()
             raise OutcomeUnknown("leadership was lost meanwhile")
 
         monkeypatch.setattr(a.store, "commit", commit)
         operation = Rekey(a.seal, "barrier")
         nonce = (await operation.init(secret_shares=1, secret_threshold=1))["nonce"]
         (new,) = (await operation.update(key, nonce))["keys"]
-        assert not a.cluster.engine.leading
+        assert not a.cluster.engine.is_leader
         await b.cluster.engine.read_index()
         await b.seal.seal()
         assert not (await b.seal.unseal(new))["sealed"]

@@ -19,9 +19,9 @@ async def test_the_others_follow(tmp_path: Path) -> None:
             await leader.store.commit({"meanwhile": b"1"})
             index = await switch()
             # The leader may be sealed now, and cannot tell them any more.
-            assert all(node.cluster.engine.status.commit >= index for node in nodes)
+            assert all(node.cluster.engine.status.commit_index >= index for node in nodes)
         for node in nodes:
-            await until(lambda node=node: node.cluster.engine.status.applied >= index)  # type: ignore[misc]
+            await until(lambda node=node: node.cluster.engine.status.last_applied >= index)  # type: ignore[misc]
             assert await node.store.get("k") == b"before"
             assert await node.store.get("new") is None
             assert await node.store.get("meanwhile") is None

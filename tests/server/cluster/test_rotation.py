@@ -128,7 +128,7 @@ async def test_a_new_node_joins_while_both_are_believed(tmp_path):
         await a.cluster.rotation.rotate()
         await c.join(a, key)
         await until(lambda: fingerprints(a, b, c) == fingerprints(a))
-        await until(lambda: c.cluster.engine.status.applied >= a.cluster.engine.status.commit)
+        await until(lambda: c.cluster.engine.status.last_applied >= a.cluster.engine.status.commit_index)
 
 
 async def test_it_is_replaced_by_itself_after_the_period(tmp_path):
@@ -164,7 +164,9 @@ async def test_nodes_without_one_find_each_other(tmp_path):
     """A restored snapshot of a server with another kind of store has none, and no node can write before they have."""
     async with cluster(tmp_path, "a", "b", "c", patience=3) as ((a, b, c), key):  # another leader is elected
         await a.cluster.write({AUTHORITY: None, "some/key": b"1"})
-        await until(lambda: b.cluster.engine.index == c.cluster.engine.index == a.cluster.engine.index)
+        await until(
+            lambda: b.cluster.engine.last_applied == c.cluster.engine.last_applied == a.cluster.engine.last_applied
+        )
         for node in (a, b, c):
             await node.seal.seal()
         for node in (a, b):

@@ -161,7 +161,7 @@ async def test_request_passed_on_while_another_node_becomes_active():
 
         async def connecting(protocol):
             made = await connect(protocol)
-            if old.engine.leading:
+            if old.engine.is_leader:
                 three.lead(1)
             return made
 

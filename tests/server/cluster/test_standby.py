@@ -110,7 +110,7 @@ async def test_a_write_does_not_wait_for_a_silent_leader_once_there_is_another(m
         a, _, c = three.nodes
         proposed, frozen = asyncio.Event(), asyncio.get_running_loop().create_future()
         monkeypatch.setattr(a.engine, "propose", lambda batch: proposed.set() or frozen)
-        monkeypatch.setattr(c.engine, "has_fallen_silent", lambda leader: leader == "a")
+        monkeypatch.setattr(c.engine, "leader_timed_out", lambda leader: leader == "a")
         write = asyncio.ensure_future(c.ask("POST", "kv-v2/data/a", {"data": {}}))
         await proposed.wait()
         three.lead(1)
@@ -476,7 +476,7 @@ async def test_one_that_is_late_has_the_active_node_answer(two):
     standby.engine.awake = False
     await written(active, "2")
     assert await value(standby) == "2"
-    assert standby.engine.index < len(two.log.entries)
+    assert standby.engine.last_applied < len(two.log.entries)
 
 
 async def test_asked_for_the_active_node(two):
@@ -534,7 +534,7 @@ async def test_a_node_alone_asks_nobody():
 @pytest.mark.parametrize("knows", [True, False])
 async def test_a_leader_of_several_reads_what_is_current(two, monkeypatch, knows):
     """``knows``: without asking the others."""
-    monkeypatch.setattr(Engine, "current", knows)
+    monkeypatch.setattr(Engine, "can_read_locally", knows)
     active, _ = two.nodes
     await written(active, "1")
     before = active.engine.asked
@@ -633,7 +633,7 @@ async def test_an_older_node_that_cannot_lead_hands_over(two, monkeypatch):
     monkeypatch.setattr(older.core, "serve", serve_as_standby)
     two.lead(1)
     assert (await written(newer, "1")).status == 200
-    assert newer.engine.leading
+    assert newer.engine.is_leader
     assert await value(older) == "1"
 
 

@@ -1,4 +1,4 @@
-"""A certificate authority of a test's cluster."""
+"""A certificate authority for the nodes of a test cluster."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 
-class Authority:
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+class CertificateAuthority:
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._key = ec.generate_private_key(ec.SECP256R1())
-        self._own = self._issue("ca", self._key, x509.BasicConstraints(ca=True, path_length=0))
+        self._certificate = self._issue("ca", self._key, x509.BasicConstraints(ca=True, path_length=0))
 
     def _issue(
         self, name: str, key: ec.EllipticCurvePrivateKey, constraints: x509.BasicConstraints
@@ -36,30 +36,30 @@ class Authority:
             .add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
             .sign(self._key, hashes.SHA256())
         )
-        (self._folder / f"{name}.pem").write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
+        (self._directory / f"{name}.pem").write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
         return certificate
 
     def contexts(self, node: str) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-        """Of a client and a server with a certificate for ``node``."""
+        """Issue a certificate for ``node``, and return its client and server contexts."""
         key = ec.generate_private_key(ec.SECP256R1())
         self._issue(node, key, x509.BasicConstraints(ca=False, path_length=None))
-        (self._folder / f"{node}.key").write_bytes(
+        (self._directory / f"{node}.key").write_bytes(
             key.private_bytes(
                 serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
             )
         )
-        return contexts(self._folder, node)
+        return contexts(self._directory, node)
 
 
-def contexts(folder: Path, node: str) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """Of a client and a server with the certificate that an authority has left for ``node`` in its folder."""
-    made = []
+def contexts(directory: Path, node: str) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    """Return the client and server contexts for the certificate of ``node`` in the CA's directory."""
+    ssl_contexts = []
     for side in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER):
         context = ssl.SSLContext(side)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.check_hostname = False
         context.verify_mode = ssl.CERT_REQUIRED
-        context.load_verify_locations(folder / "ca.pem")
-        context.load_cert_chain(folder / f"{node}.pem", folder / f"{node}.key")
-        made.append(context)
-    return made[0], made[1]
+        context.load_verify_locations(directory / "ca.pem")
+        context.load_cert_chain(directory / f"{node}.pem", directory / f"{node}.key")
+        ssl_contexts.append(context)
+    return ssl_contexts[0], ssl_contexts[1]

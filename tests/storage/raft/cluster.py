@@ -14,65 +14,66 @@ from caveau.storage.raft.log.disk import Directory, Disk
 from caveau.storage.raft.transport.tls import TlsTransport
 from caveau.tests.peers import free_port
 
-from .certificates import Authority
+from .certificates import CertificateAuthority
 
 
-class Events:
-    """A ``Listener`` that remembers."""
+class RecordingListener:
+    """A ``Listener`` that records all events."""
 
     def __init__(self) -> None:
-        self.seen: list[tuple[object, ...]] = []
+        self.events: list[tuple[object, ...]] = []
 
-    def leading(self, term: int) -> None:
-        self.seen.append(("leading", term))
+    def on_leader_ready(self, term: int) -> None:
+        self.events.append(("leading", term))
 
-    def following(self, term: int, leader: Server | None) -> None:
-        self.seen.append(("following", term, leader))
+    def on_follower(self, term: int, leader: Server | None) -> None:
+        self.events.append(("following", term, leader))
 
-    def applied(self, index: int, keys: Collection[str] | None) -> None:
-        self.seen.append(("applied", index, keys))
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None:
+        self.events.append(("applied", index, keys))
 
-    def configured(self, configuration: Configuration) -> None:
-        self.seen.append(("configured", configuration))
+    def on_configuration_change(self, configuration: Configuration) -> None:
+        self.events.append(("configured", configuration))
 
-    def failed(self, reason: str) -> None:
-        self.seen.append(("failed", reason))
+    def on_failure(self, reason: str) -> None:
+        self.events.append(("failed", reason))
 
 
 class Cluster:
-    patient = False
-    """Whether to wait for each other for ten times as long, so that no busy machine changes the leader."""
+    long_timeouts = False
+    """Makes all timeouts ten times as long, so that a busy machine causes no election."""
 
-    def __init__(self, folder: Path, authority: Authority, disk: Callable[[Path], Disk] = Directory) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, ca: CertificateAuthority, disk: Callable[[Path], Disk] = Directory) -> None:
+        self._directory = directory
         self._disk = disk
-        self._authority = authority
+        self._ca = ca
         self.ports: dict[str, int] = {}
         self.nodes: dict[str, Driver] = {}
-        self.events: dict[str, Events] = {}
+        self.listeners: dict[str, RecordingListener] = {}
 
     @classmethod
-    async def in_folder(cls, folder: Path, disk: Callable[[Path], Disk] = Directory) -> Cluster:
-        return cls(folder, await asyncio.to_thread(Authority, folder), disk)
+    async def create(cls, directory: Path, disk: Callable[[Path], Disk] = Directory) -> Cluster:
+        return cls(directory, await asyncio.to_thread(CertificateAuthority, directory), disk)
 
     def address(self, name: str) -> str:
         port = self.ports.setdefault(name, free_port())
         return f"127.0.0.1:{port}"
 
-    async def make(self, name: str) -> Driver:
+    async def create_node(self, name: str) -> Driver:
+        """Create the driver for ``name``, without opening it."""
         self.address(name)
-        contexts = await asyncio.to_thread(self._authority.contexts, name)
+        contexts = await asyncio.to_thread(self._ca.contexts, name)
         transport = TlsTransport(*contexts, ("127.0.0.1", self.ports[name]))
-        multiplier = 10 if self.patient else 1
-        node = Driver(name, self._folder / name, transport, disk=self._disk, multiplier=multiplier)
+        multiplier = 10 if self.long_timeouts else 1
+        node = Driver(name, self._directory / name, transport, disk=self._disk, multiplier=multiplier)
         self.nodes[name] = node
-        self.events[name] = Events()
-        node.subscribe(self.events[name])
+        self.listeners[name] = RecordingListener()
+        node.subscribe(self.listeners[name])
         return node
 
     async def start(self, *names: str) -> Driver:
-        """The first leads, and the others are voters."""
-        first = await self.make(names[0])
+        """Bootstrap a cluster that the first node leads, and join the others as voters."""
+        first = await self.create_node(names[0])
         await first.bootstrap(self.address(names[0]))
         await first.open()
         for name in names[1:]:
@@ -80,31 +81,31 @@ class Cluster:
         return first
 
     async def join(self, name: str, voter: bool = True) -> Driver:
-        node = await self.make(name)
+        node = await self.create_node(name)
         await node.open()
         leader = await self.leader()
         await leader.add(Server(name, self.address(name)))
         if voter:
-            await until(lambda: node.status.applied >= leader.status.commit - 1)
+            await until(lambda: node.status.last_applied >= leader.status.commit_index - 1)
             await leader.promote(name)
         return node
 
     async def leader(self) -> Driver:
-        await until(lambda: any(node.leading for node in self.nodes.values()))
-        return max((n for n in self.nodes.values() if n.leading), key=lambda node: node.status.term)
+        await until(lambda: any(node.is_leader for node in self.nodes.values()))
+        return max((n for n in self.nodes.values() if n.is_leader), key=lambda node: node.status.term)
 
     async def crash(self, name: str) -> None:
-        """As a process that is killed: nothing is finished, and nobody is told."""
+        """Stop a node as if its process were killed, without flushing or notifying anything."""
         node = self.nodes.pop(name)
-        assert node._running is not None
-        node._running.cancel()
-        await asyncio.gather(node._running, return_exceptions=True)
+        assert node._task is not None
+        node._task.cancel()
+        await asyncio.gather(node._task, return_exceptions=True)
         await node._transport.close()
-        await node._durable.stop()
+        await node._storage.stop()
 
 
 async def until(condition: Callable[[], bool], seconds: float = 120.0) -> None:
-    """Real sockets and disks have real time."""
+    """Poll until ``condition`` holds. Real sockets and disks cannot use a simulated clock."""
     async with asyncio.timeout(seconds):
         while not condition():  # noqa: ASYNC110
             await asyncio.sleep(0.005)
@@ -112,8 +113,7 @@ async def until(condition: Callable[[], bool], seconds: float = 120.0) -> None:
 
 @pytest.fixture(autouse=True)
 async def all_disconnected() -> AsyncIterator[None]:
-    """Connections that were being made when both sides closed end by themselves, which takes turns of the loop. Without
-    them, some later test would be told of what was left open."""
+    """Wait after each test until its half-open connections have closed, so that no later test gets their warnings."""
     yield
     transports = asyncio.get_running_loop()._transports  # type: ignore[attr-defined]
 
@@ -127,13 +127,13 @@ async def all_disconnected() -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def cluster(
-    folder: Path, *names: str, disk: Callable[[Path], Disk] = Directory, patient: bool = False
+    directory: Path, *names: str, disk: Callable[[Path], Disk] = Directory, long_timeouts: bool = False
 ) -> AsyncIterator[Cluster]:
-    made = await Cluster.in_folder(folder, disk)
-    made.patient = patient
-    await made.start(*names)
+    test_cluster = await Cluster.create(directory, disk)
+    test_cluster.long_timeouts = long_timeouts
+    await test_cluster.start(*names)
     try:
-        yield made
+        yield test_cluster
     finally:
-        for node in made.nodes.values():
+        for node in test_cluster.nodes.values():
             await node.close()

@@ -1,4 +1,4 @@
-"""Thousands of simulated clusters: ``python tests/storage/raft/simulate.py NODES RUNS [FIRST_SEED]``."""
+"""Runs thousands of simulations: ``python tests/storage/raft/simulate.py NODES RUNS [FIRST_SEED]``."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ def main(nodes: int, runs: int, first: int = 0) -> int:
     sys.path.insert(0, str(Path(__file__).parents[3]))
     from tests.storage.raft.simulator import simulate
 
-    seen: Counter[str] = Counter()
-    acknowledged = terms = wrong = 0
+    counts: Counter[str] = Counter()
+    acknowledged = terms = failures = 0
     for seed in range(first, first + runs):
         try:
             world = simulate(seed, nodes)
         except Exception as error:
-            wrong += 1
+            failures += 1
             print(f"seed {seed}: {error!r}", flush=True)
             continue
-        seen += world.seen
+        counts += world.counts
         acknowledged += len(world.acked)
         terms += len(world.leaders)
-    print(f"{runs} runs of {nodes} nodes: {wrong} wrong; {acknowledged} writes acknowledged in {terms} terms")
-    print(", ".join(f"{name} {count}" for name, count in sorted(seen.items())))
-    return min(wrong, 1)
+    print(f"{runs} runs of {nodes} nodes: {failures} failed; {acknowledged} writes acknowledged in {terms} terms")
+    print(", ".join(f"{name} {count}" for name, count in sorted(counts.items())))
+    return min(failures, 1)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""A cluster in one thread, with a clock, disks and links that do the worst that real ones do, all by one seed.
+"""A deterministic simulation of a cluster in one thread, with faulty clocks, disks and links, all driven by one seed.
 
-Found wrong is: an acknowledged write that is lost or not on the disks of a majority, states that differ at one index,
-two leaders in one term, a read that is older than an acknowledgement, and success for something else than was proposed.
+It reports these violations: an acknowledged write that is lost or not durable on a quorum, state machines that differ
+at the same index, two leaders in one term, a stale read, and success for a command other than the proposed one.
 """
 
 from __future__ import annotations
@@ -12,26 +12,25 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
-from caveau.framework.errors import StoreError
 from caveau.framework.storage import Batch
 from caveau.lab.simulation.disk import SimulatedDisk
 from caveau.lab.simulation.machine import State
 from caveau.storage.raft.consensus import membership, raft, replication
 from caveau.storage.raft.consensus.proposals import Proposal
-from caveau.storage.raft.consensus.raft import Raft, Removed
+from caveau.storage.raft.consensus.raft import Raft, RemovedFromCluster
 from caveau.storage.raft.consensus.timeouts import Timeouts
 from caveau.storage.raft.interface import Configuration, Server
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Wal
-from caveau.storage.raft.recovery import recover
-from caveau.storage.raft.state_machine.base import Step
-from caveau.storage.raft.transport import messages
+from caveau.storage.raft.node_storage import recover_log
+from caveau.storage.raft.state_machine.base import Update
+from caveau.storage.raft.transport import codec, messages
 
-_steps = raft.steps
+_to_updates = raft.to_updates
 KEYS = 20
 
-# How likely a step brings what, by what a run is to be about.
-_RARE = {
+# The probability of each fault in one step. Each run overrides some of them with one profile.
+_FAULT_PROBABILITIES = {
     "crash": 0.006,
     "restart": 0.02,
     "cut": 0.008,
@@ -43,7 +42,7 @@ _RARE = {
     "change": 0.005,
     "transfer": 0.003,
 }
-_ABOUT: list[dict[str, float]] = [
+_FAULT_PROFILES: list[dict[str, float]] = [
     {},
     {"power": 0.008, "restart": 0.2, "link": 0.1},
     {"crash": 0.03, "restart": 0.2, "link": 0.1},
@@ -56,26 +55,26 @@ _ABOUT: list[dict[str, float]] = [
 
 
 class Node:
-    """A process that comes and goes, and the disk that stays."""
+    """A process that crashes and restarts, and its disk."""
 
-    def __init__(self, world: World, name: str, members: Configuration) -> None:
+    def __init__(self, world: World, name: str, configuration: Configuration) -> None:
         self.world, self.name = world, name
         self.disk = SimulatedDisk()
-        self.state = State(members, padding=3_000_000, room=10)  # so that sending it takes several parts
+        self.state_machine = State(configuration, padding=3_000_000, room=10)  # so that sending it takes several chunks
         self.raft: Raft | None = None
         self.inbox: deque[tuple[str, bytes | bool]] = deque()
         self.tasks: list[tuple[Callable[[], object], Callable[[object], None]]] = []
         self.flushing = False
-        self.flushes: list[Callable[[], None]] = []  # asked for, and not on disk yet
-        self.paused = 0.0
-        self.hangs = 0.0  # until when its disk does
+        self.flushes: list[Callable[[], None]] = []  # prepared, but not run yet
+        self.paused_until = 0.0
+        self.disk_stalled_until = 0.0
         self.work: list[Callable[[], object]] = []
-        self.pace = world.rng.uniform(0.9, 1.1)  # of its clock
+        self.clock_rate = world.rng.uniform(0.9, 1.1)
         self.multiplier = world.rng.choice((1, 1, 2))
         self.start()
 
     def now(self) -> float:
-        return self.world.now * self.pace
+        return self.world.now * self.clock_rate
 
     def start(self) -> None:
         world = self.world
@@ -83,79 +82,79 @@ class Node:
         self.tasks.clear()
         self.flushing = False
         self.flushes.clear()
-        log = recover(Wal(self.disk, 4096, clock=self.now), self.state)
+        log = recover_log(Wal(self.disk, 4096, clock=self.now), self.state_machine)
         self.raft = Raft(
             self.name,
             log,
-            self.state,
+            self.state_machine,
             self,
-            deliver=self.deliver,
-            room=lambda node: True,
-            background=lambda work, then: self.tasks.append((work, then)),
+            send=self.deliver,
+            can_send=lambda node: True,
+            run_in_background=lambda work, callback: self.tasks.append((work, callback)),
             clock=self.now,
-            chance=world.rng.random,
+            random=world.rng.random,
             timeouts=Timeouts(self.multiplier),
-            tail=12,
+            max_trailing_entries=12,
         )
 
     def stop(self, power: bool) -> None:
         assert self.raft is not None
-        if self.raft.applied > self.raft.log.on_disk:
-            self.world.seen["crashes of a leader that lacks committed entries on its disk"] += 1
+        if self.raft.log.last_applied > self.raft.log.durable_index:
+            self.world.counts["crashes of a leader that lacks committed entries on its disk"] += 1
         if power:
             self.disk.cut_power(self.world.rng)
-        self.state.end(power)
+        self.state_machine.end(power)
         self.raft = None
 
     def lacks(self, index: int, term: int | None) -> bool:
-        """Whether this entry is certainly not on its disk. It may be on that of a node that has ended."""
+        """Return whether this entry is certainly not on the node's disk. For a crashed node, that is unknown."""
         log = None if self.raft is None else self.raft.log
-        return log is not None and (log.on_disk < index or log.term(index) not in (None, term))
+        return log is not None and (log.durable_index < index or log.term_at(index) not in (None, term))
 
     def deliver(self, node: str, message: messages.Message) -> None:
-        self.world.send(self.name, node, messages.encode(message))
+        self.world.send(self.name, node, codec.encode(message))
 
     def run(self) -> None:
-        """A half of a round: what is in between happens to others."""
+        """Run half a cycle, up to or after the flush, so that other nodes can act in between."""
         node, rng = self.raft, self.world.rng
         assert node is not None
         if self.flushing:
-            if rng.random() < self.world.disk or self.hangs > self.world.now:
-                self.read()
+            if rng.random() < self.world.disk or self.disk_stalled_until > self.world.now:
+                self.handle_messages_during_flush()
                 if rng.random() < 0.2:
-                    node.beat()
-                if self.work or not node.replication.others_suffice:
-                    return  # it takes its time
-                self.world.seen["rounds ahead of the disk"] += 1
+                    node.send_heartbeats()
+                if self.work or not node.replication.followers_form_quorum:
+                    return  # the flush is still in progress
+                self.world.counts["cycles ahead of the disk"] += 1
             else:
                 self.flush()
             for work in self.work:
                 work()
-            done = node.settle()
-            self.state.apply(done)
-            node.finish(done)
+            updates = node.commit()
+            self.state_machine.apply(updates)
+            node.finish_cycle(updates)
             self.flushing = False
-            self.world.look(self)
+            self.world.check_invariants(self)
             return
         while self.inbox:
-            peer, what = self.inbox.popleft()
-            if isinstance(what, bool):
-                node.connected(peer, what)
+            peer, event = self.inbox.popleft()
+            if isinstance(event, bool):
+                node.on_connection_change(peer, event)
                 continue
-            asks = node.election._asking
+            pre_vote_term = node.election._pre_vote_term
             try:
-                node.receive(peer, message := messages.decode(what))
-                if asks and message["type"] == "ask_vote" and not node.election._asking:
-                    self.world.seen["yields to another that asks for votes"] += 1
-            except Removed as error:  # it stays here, to be added again with what it has
-                self.world.told(self.name, error.index)
-        if self.tasks and rng.random() < 0.5 and self.state.index <= node.log.on_disk:
-            work, then = self.tasks.pop(0)
-            then(work())
-        node.advance()
-        self.work = node.take_work()
-        if node.log.dirty or not (node.log.written or node.is_leader):
-            self.flushes.append(node.log.flushing())
+                node.step(peer, message := codec.decode(event))
+                if pre_vote_term and isinstance(message, messages.PreVote) and not node.election._pre_vote_term:
+                    self.world.counts["pre-votes withdrawn"] += 1
+            except RemovedFromCluster as error:  # it keeps running, and may be added again with its data
+                self.world.check_removal(self.name, error.index)
+        if self.tasks and rng.random() < 0.5 and self.state_machine.index <= node.log.durable_index:
+            work, callback = self.tasks.pop(0)
+            callback(work())
+        node.begin_cycle()
+        self.work = node.take_blocking_tasks()
+        if node.log.dirty or not (node.log.is_durable or node.is_leader):
+            self.flushes.append(node.log.prepare_flush())
         self.flushing = True
 
     def flush(self) -> None:
@@ -163,49 +162,47 @@ class Node:
             flush()
         self.flushes.clear()
 
-    def read(self) -> None:
-        """Messages that need not wait for the disk, while it writes."""
+    def handle_messages_during_flush(self) -> None:
+        """Handle the messages that need not wait for the disk, as ``NodeLoop.on_message`` does."""
         assert self.raft is not None
         others = []
-        for peer, what in self.inbox:
-            message = None if isinstance(what, bool) else messages.decode(what)
-            if message is not None and message["type"] in raft.OF_READS:
-                self.raft.receive_read(peer, message)
-            elif message is not None and message["type"] == "next_node_idx":
-                self.raft.receive(peer, message)
+        for peer, event in self.inbox:
+            message = None if isinstance(event, bool) else codec.decode(event)
+            if isinstance(message, raft.SAFE_DURING_CYCLE):
+                self.raft.step(peer, message)
             else:
-                if message is not None and message["type"] == "append_entries":
-                    self.raft.replication.still_here(peer, message)
-                others.append((peer, what))
+                if isinstance(message, messages.AppendEntries):
+                    self.raft.step(peer, raft.AppendEntriesDelayed(message))
+                others.append((peer, event))
         self.inbox = deque(others)
 
     # Listener
 
-    def leading(self, term: int) -> None:
-        self.world.seen["leading"] += 1
+    def on_leader_ready(self, term: int) -> None:
+        self.world.counts["leading"] += 1
 
-    def following(self, term: int, leader: Server | None) -> None: ...
+    def on_follower(self, term: int, leader: Server | None) -> None: ...
 
-    def applied(self, index: int, keys: Collection[str] | None) -> None:
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         if keys is None:
-            self.world.seen["snapshots installed"] += 1
+            self.world.counts["snapshots installed"] += 1
 
-    def configured(self, configuration: Configuration) -> None: ...
+    def on_configuration_change(self, configuration: Configuration) -> None: ...
 
-    def failed(self, reason: str) -> None: ...
+    def on_failure(self, reason: str) -> None: ...
 
 
 class World:
-    def __init__(self, seed: int, nodes: int, about: dict[str, float] | None = None, spare: int = 2) -> None:
+    def __init__(self, seed: int, nodes: int, profile: dict[str, float] | None = None, spare: int = 2) -> None:
         self.rng = random.Random(seed)
         self.now = 1000.0
         self.reorder = self.rng.random() < 0.2
         self.slow = self.rng.choice([0.0, 0.0, 0.005, 0.05, 0.4])
         self.disk = self.rng.choice([0.02, 0.02, 0.5, 0.9])
-        self.odds = _RARE | (self.rng.choice(_ABOUT) if about is None else about)
-        replication._BATCH = self.rng.choice([120, 1 << 20])
-        self.wrong: Counter[str] = Counter()
-        self.seen: Counter[str] = Counter()
+        self.odds = _FAULT_PROBABILITIES | (self.rng.choice(_FAULT_PROFILES) if profile is None else profile)
+        replication._MAX_APPEND_BYTES = self.rng.choice([120, 1 << 20])
+        self.violations: Counter[str] = Counter()
+        self.counts: Counter[str] = Counter()
         self.applied: dict[int, tuple[int, bytes]] = {}
         self.states: dict[int, frozenset[tuple[str, bytes]]] = {}
         self.acked: dict[int, bytes] = {}
@@ -216,10 +213,12 @@ class World:
         self.links: set[frozenset[str]] = set()
         self.blocked: dict[tuple[str, str], None] = {}  # a set has another order in every process
         self.wires: dict[tuple[str, str], deque[tuple[float, bytes]]] = defaultdict(deque)
-        raft.steps = self.record
+        raft.to_updates = self.record_applied
         names = [f"n{i}" for i in range(nodes + spare)]
-        members = self.first = Configuration(tuple(Server(name, name) for name in names[:nodes]), 1)
-        self.nodes = {name: Node(self, name, members if name in names[:nodes] else Configuration()) for name in names}
+        configuration = self.first = Configuration(tuple(Server(name, name) for name in names[:nodes]), 1)
+        self.nodes = {
+            name: Node(self, name, configuration if name in names[:nodes] else Configuration()) for name in names
+        }
         for a in names:
             for b in names:
                 self.link(a, b)
@@ -237,26 +236,24 @@ class World:
         if frozenset((a, b)) not in self.links:
             return
         self.links.discard(frozenset((a, b)))
-        for one, other in ((a, b), (b, a)):
-            self.wires.pop((one, other), None)
-            self.blocked.pop((one, other), None)
-            self.nodes[one].inbox.append((other, False))
+        for victim, other in ((a, b), (b, a)):
+            self.wires.pop((victim, other), None)
+            self.blocked.pop((victim, other), None)
+            self.nodes[victim].inbox.append((other, False))
 
     def send(self, source: str, target: str, data: bytes) -> None:
         if frozenset((source, target)) in self.links:
             delay = self.rng.choice((0.0, 0.0, 0.001, self.slow))
             self.wires[source, target].append((self.now + delay, data))
 
-    def carry(self) -> None:
+    def deliver_messages(self) -> None:
         for _ in range(self.rng.randrange(1, 8)):
             ready = [k for k, wire in self.wires.items() if wire and k not in self.blocked and wire[0][0] <= self.now]
             if not ready:
                 return
             source, target = self.rng.choice(ready)
             wire = self.wires[source, target]
-            for _ in range(
-                self.rng.choice((1, 1, 2, 5, 20)) + len(wire) // 20
-            ):  # what has piled up cannot grow for ever
+            for _ in range(self.rng.choice((1, 1, 2, 5, 20)) + len(wire) // 20):  # a backlog drains faster
                 if not wire or wire[0][0] > self.now:
                     break
                 if self.reorder and len(wire) > 1 and self.rng.random() < 0.3:
@@ -265,76 +262,75 @@ class World:
                 self.trace.update(b"%s %s %s" % (source.encode(), target.encode(), data))
                 self.nodes[target].inbox.append((source, data))
 
-    # What must hold
+    # Invariants
 
-    def record(self, entries: Sequence[Any], known: Mapping[int, Batch]) -> list[Step]:
+    def record_applied(self, entries: Sequence[Any], decoded_rows: Mapping[int, Batch]) -> list[Update]:
         for entry in entries:
-            if self.applied.setdefault(entry.idx, (entry.term, entry.command)) != (entry.term, entry.command):
-                self.wrong["another entry applied at the same index"] += 1
-        return _steps(entries, known)
+            if self.applied.setdefault(entry.index, (entry.term, entry.command)) != (entry.term, entry.command):
+                self.violations["another entry applied at the same index"] += 1
+        return _to_updates(entries, decoded_rows)
 
-    def told(self, name: str, index: int) -> None:
-        """A node hears that it is no member from the entry ``index`` on."""
-        self.seen["told that it was removed"] += 1
-        members = self.first if index == 1 else commands.members(self.applied[index][1], index)
-        if members.find(name) is not None:
-            self.wrong["a member was told that it is none"] += 1
+    def check_removal(self, name: str, index: int) -> None:
+        """Check that a node that got NodeRemoved is really not in the configuration at ``index``."""
+        self.counts["removal notices"] += 1
+        configuration = self.first if index == 1 else commands.decode_configuration(self.applied[index][1], index)
+        if configuration.find(name) is not None:
+            self.violations["a member got a removal notice"] += 1
 
-    def look(self, node: Node) -> None:
-        state = frozenset(node.state.rows.items())
-        self.trace.update(b"%r %s %d" % (self.now, node.name.encode(), node.state.index))
-        if self.states.setdefault(node.state.index, state) != state:
-            self.wrong["states differ"] += 1
+    def check_invariants(self, node: Node) -> None:
+        state = frozenset(node.state_machine.rows.items())
+        self.trace.update(b"%r %s %d" % (self.now, node.name.encode(), node.state_machine.index))
+        if self.states.setdefault(node.state_machine.index, state) != state:
+            self.violations["states differ"] += 1
         assert node.raft is not None
         if node.raft.is_leader and self.leaders.setdefault(node.raft.term, node.name) != node.name:
-            self.wrong["two leaders in a term"] += 1
+            self.violations["two leaders in a term"] += 1
 
     def put(self, node: Node) -> None:
         self.count += 1
         rows = {f"k{self.rng.randrange(KEYS)}": b"%d" % self.count}
-        command = commands.batch(rows)
+        command = commands.encode_batch(rows)
 
         def done(index: int, error: Exception | None) -> None:
             if error is not None:
-                self.seen[type(error).__name__] += 1
+                self.counts[type(error).__name__] += 1
             elif self.applied.get(index, (0, b""))[1] != command:
-                self.wrong["success for something else"] += 1
+                self.violations["success for something else"] += 1
             else:
-                if not self.stored(node, index):
-                    self.wrong["acknowledged without a majority of disks"] += 1
+                if not self.is_on_quorum(node, index):
+                    self.violations["acknowledged without a majority of disks"] += 1
                 self.acked[index] = command
                 self.last_acked = max(self.last_acked, index)
 
         assert node.raft is not None
         node.raft.propose(Proposal(command, done, rows=rows))
 
-    def stored(self, leader: Node, index: int) -> bool:
-        """Whether a majority has an acknowledged entry on disk, of the members before or after a change that has just
-        begun."""
+    def is_on_quorum(self, leader: Node, index: int) -> bool:
+        """Return whether a quorum of the latest or the applied configuration has an acknowledged entry on disk."""
         assert leader.raft is not None
         log = leader.raft.log
-        lack = {name for name, node in self.nodes.items() if node.lacks(index, log.term(index))}
+        lack = {name for name, node in self.nodes.items() if node.lacks(index, log.term_at(index))}
         return any(
-            2 * sum(server.id not in lack for server in members.voters) > len(members.voters)
-            for members in (log.members, log.agreed)
+            2 * sum(server.id not in lack for server in configuration.voters) > len(configuration.voters)
+            for configuration in (log.configuration, log.applied_configuration)
         )
 
     def read(self, node: Node) -> None:
-        least = self.last_acked
+        min_index = self.last_acked
         assert node.raft is not None
 
-        def answer(index: int | None) -> None:
+        def on_read(index: int | None) -> None:
             if index is None:
-                self.seen["reads refused"] += 1
-            elif index < least:
-                self.wrong["stale read"] += 1
-            elif node.state.index < index:
-                self.wrong["read answered before it was applied"] += 1
+                self.counts["reads refused"] += 1
+            elif index < min_index:
+                self.violations["stale read"] += 1
+            elif node.state_machine.index < index:
+                self.violations["read answered before it was applied"] += 1
             else:
-                self.seen["reads"] += 1
+                self.counts["reads"] += 1
 
         reads = node.raft.reads
-        reads.ask(lambda index: answer(None) if index is None else reads.when_applied(index, answer))
+        reads.request(lambda index: on_read(None) if index is None else reads.call_when_applied(index, on_read))
 
     # Faults
 
@@ -347,17 +343,19 @@ class World:
             kind = self.rng.choice(("add", "promote", "promote", "demote", "remove"))
 
         def done(index: int, error: Exception | None) -> None:
-            self.seen[f"{kind}: {'done' if error is None else type(error).__name__}"] += 1
+            self.counts[f"{kind}: {'done' if error is None else type(error).__name__}"] += 1
 
         if kind == "transfer":
-            node.handover.begin(self.rng.choice((name, None)), lambda error: done(0, error))
+            node.leadership_transfer.start(self.rng.choice((name, None)), lambda error: done(0, error))
             return
         replication = node.replication
         change = {
-            "add": lambda: membership.adding(Server(name, name)),
-            "promote": lambda: membership.promoting(name, lambda n: replication.match_index(n) + 20 > node.log.last),
-            "demote": lambda: membership.demoting(name, leader.name),
-            "remove": lambda: membership.removing(name, leader.name),
+            "add": lambda: membership.add_learner(Server(name, name)),
+            "promote": lambda: membership.promote(
+                name, lambda n: replication.match_index(n) + 20 > node.log.last_index
+            ),
+            "demote": lambda: membership.demote(name, leader.name),
+            "remove": lambda: membership.remove(name, leader.name),
         }[kind]()
         node.propose(Proposal(b"", done, change=change))
 
@@ -367,7 +365,7 @@ class World:
         for other in self.nodes:
             self.cut(node.name, other)
         node.stop(self.rng.random() < 0.6)
-        self.seen["crashes"] += 1
+        self.counts["crashes"] += 1
 
     def restart(self, node: Node) -> None:
         if node.raft is None:
@@ -375,24 +373,24 @@ class World:
             for other in self.nodes:
                 self.link(node.name, other)
 
-    def fault(self, leaders: list[Node]) -> None:
+    def inject_random_faults(self, leaders: list[Node]) -> None:
         for kind, odds in self.odds.items():
             if self.rng.random() < odds:
-                self.befall(kind, leaders)
+                self.inject_fault(kind, leaders)
 
-    def befall(self, kind: str, leaders: list[Node]) -> None:
+    def inject_fault(self, kind: str, leaders: list[Node]) -> None:
         rng = self.rng
         nodes = list(self.nodes.values())
         a, b = rng.sample(list(self.nodes), 2)
-        one = rng.choice(leaders if leaders and rng.random() < 0.6 else nodes)
+        victim = rng.choice(leaders if leaders and rng.random() < 0.6 else nodes)
         if kind == "crash":
-            self.crash(one)
+            self.crash(victim)
         elif kind == "restart":
             self.restart(rng.choice([node for node in nodes if node.raft is None] or nodes))
         elif kind == "cut":
-            self.cut(one.name, b)
+            self.cut(victim.name, b)
         elif kind == "block":
-            self.blocked[rng.choice([(one.name, b), (b, one.name)])] = None  # nothing arrives, and nobody is told
+            self.blocked[rng.choice([(victim.name, b), (b, victim.name)])] = None  # drops messages silently
         elif kind == "link":
             self.link(a, b)
             self.blocked.pop(rng.choice(list(self.blocked) or [(a, b)]), None)
@@ -401,11 +399,11 @@ class World:
                 self.crash(node)
         elif kind == "pause":
             pause = rng.choice((0.3, 1.0, 3.0))
-            one.paused = self.now + pause  # a machine that is suspended
-            if one.raft is not None and rng.random() < 0.7:  # and mostly notices it
-                one.raft.slept(pause)
+            victim.paused_until = self.now + pause  # a machine that is suspended
+            if victim.raft is not None and rng.random() < 0.7:  # and mostly notices it
+                victim.raft.discount_pause(pause)
         elif kind == "hang":
-            one.hangs = self.now + rng.choice((0.1, 1.0, 6.0))
+            victim.disk_stalled_until = self.now + rng.choice((0.1, 1.0, 6.0))
         elif leaders:
             self.change(rng.choice(leaders), kind)
 
@@ -414,11 +412,11 @@ class World:
     def step(self, faults: bool) -> None:
         rng = self.rng
         self.now += rng.choice((0.001, 0.003, 0.01, 0.03))
-        self.carry()
+        self.deliver_messages()
         for node in self.nodes.values():
-            if node.raft is not None and node.paused <= self.now and rng.random() < 0.6:
+            if node.raft is not None and node.paused_until <= self.now and rng.random() < 0.6:
                 node.run()
-        live = [node for node in self.nodes.values() if node.raft is not None and node.paused <= self.now]
+        live = [node for node in self.nodes.values() if node.raft is not None and node.paused_until <= self.now]
         leaders = [node for node in live if node.raft is not None and node.raft.is_leader]
         for _ in range(rng.choice((0, 0, 1, 3))):
             if leaders:
@@ -426,12 +424,12 @@ class World:
         if live and rng.random() < 0.2:
             self.read(rng.choice(leaders if leaders and rng.random() < 0.5 else live))
         if faults:
-            self.fault(leaders)
+            self.inject_random_faults(leaders)
 
     def heal(self) -> None:
         self.blocked.clear()
         for node in self.nodes.values():
-            node.paused = node.hangs = 0.0
+            node.paused_until = node.disk_stalled_until = 0.0
             self.restart(node)
         for a in self.nodes:
             for b in self.nodes:
@@ -443,37 +441,35 @@ class World:
         self.heal()
         for _ in range(20_000):
             self.step(faults=False)
-            if self.now > 1e9 or self.settled():
+            if self.now > 1e9 or self.has_converged():
                 break
         else:
-            self.wrong["does not settle after all is healed"] += 1
-        if self.wrong:
-            return
+            self.violations["no convergence after all faults are healed"] += 1
 
-    def settled(self) -> bool:
-        """Whether some time after healing every member has all that was acknowledged when it had a leader again."""
-        leaders = [n.raft for n in self.nodes.values() if n.raft is not None and n.raft.replication.ready]
+    def has_converged(self) -> bool:
+        """Return whether every member has applied several writes that were acknowledged after the faults were
+        healed."""
+        leaders = [
+            n.raft for n in self.nodes.values() if n.raft is not None and n.raft.replication.has_committed_in_term
+        ]
         if not leaders:
             return False
         leader = max(leaders, key=lambda r: r.term)
-        members = [self.nodes[server.id] for server in leader.log.members.servers]
-        if not self.count_at_end:
-            self.count_at_end = self.last_acked + 5
-        return all(node.state.index >= self.count_at_end for node in members)
+        configuration = [self.nodes[server.id] for server in leader.log.configuration.servers]
+        if not self.convergence_index:
+            self.convergence_index = self.last_acked + 5
+        return all(node.state_machine.index >= self.convergence_index for node in configuration)
 
-    count_at_end = 0
+    convergence_index = 0
 
 
-def simulate(seed: int, nodes: int, steps: int = 3000, about: dict[str, float] | None = None) -> World:
-    """A run; raises AssertionError with what is wrong. ``about``: what there is more of than in others."""
-    batch = replication._BATCH
+def simulate(seed: int, nodes: int, steps: int = 3000, profile: dict[str, float] | None = None) -> World:
+    """Run one simulation, and raise AssertionError with its violations. ``profile`` overrides fault probabilities."""
+    batch = replication._MAX_APPEND_BYTES
     try:
-        world = World(seed, nodes, about)
+        world = World(seed, nodes, profile)
         world.run(steps)
     finally:
-        raft.steps, replication._BATCH = _steps, batch
-    assert not world.wrong, f"seed {seed}: {dict(world.wrong)}"
+        raft.to_updates, replication._MAX_APPEND_BYTES = _to_updates, batch
+    assert not world.violations, f"seed {seed}: {dict(world.violations)}"
     return world
-
-
-__all__ = ["StoreError", "World", "simulate"]

@@ -1,4 +1,4 @@
-"""A node with what disks do to it, and without the others."""
+"""A node with full, failing or stalled disks, or without a quorum."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import OutcomeUnknown, StoreError
-from caveau.storage.raft import node_loop as rounds
+from caveau.storage.raft import node_loop
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Overloaded, Role, Server
-from caveau.storage.raft.log.disk import Directory, File, Handle
+from caveau.storage.raft.log.disk import Directory, File, OsFile
 from caveau.storage.raft.repair import inspect
-from caveau.storage.raft.state_machine.base import Step
-from caveau.storage.raft.state_machine.sqlite import SqliteMachine
+from caveau.storage.raft.state_machine.base import Update
+from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.raft.store import RaftStore
 from caveau.storage.table import Table
 
 from ..full_disk import file_size_limit
-from .cluster import Events, cluster, until
+from .cluster import RecordingListener, cluster, until
 
 
 @asynccontextmanager
-async def opened(path: Path, new: bool = True, vital: Collection[str] = ()) -> AsyncIterator[Driver]:
-    node = Driver("a", path, vital=vital)
+async def opened(path: Path, new: bool = True, critical_keys: Collection[str] = ()) -> AsyncIterator[Driver]:
+    node = Driver("a", path, critical_keys=critical_keys)
     if new:
         await node.bootstrap("127.0.0.1:8201")
     await node.open()
@@ -42,8 +42,8 @@ async def opened(path: Path, new: bool = True, vital: Collection[str] = ()) -> A
         await node.close()
 
 
-class Quota:
-    """A ``Disk`` that takes nothing while it is ``full``; ``error``: what it says then."""
+class QuotaDisk:
+    """A ``Disk`` whose writes fail with the errno ``error`` while it is ``full``."""
 
     def __init__(self, path: Path) -> None:
         self._inner = Directory(path)
@@ -65,7 +65,7 @@ class Quota:
 
 
 class QuotaFile:
-    def __init__(self, quota: Quota, inner: File) -> None:
+    def __init__(self, quota: QuotaDisk, inner: File) -> None:
         self._quota, self._inner = quota, inner
         self.size = inner.size
 
@@ -81,13 +81,13 @@ class QuotaFile:
 
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EROFS])
-async def test_a_leader_whose_disk_is_full_lets_another_lead_and_goes_on_when_there_is_room(
+async def test_a_leader_with_a_full_disk_steps_down_and_resumes_when_there_is_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: int
 ) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._AGAIN", 0.05)
-    quotas: dict[str, Quota] = {}
+    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
+    quotas: dict[str, QuotaDisk] = {}
     async with cluster(
-        tmp_path, "a", "b", "c", disk=lambda path: quotas.update({path.name: Quota(path)}) or quotas[path.name]
+        tmp_path, "a", "b", "c", disk=lambda path: quotas.update({path.name: QuotaDisk(path)}) or quotas[path.name]
     ) as three:
         a = three.nodes["a"]
         await a.propose({"before": b"1"})
@@ -96,7 +96,7 @@ async def test_a_leader_whose_disk_is_full_lets_another_lead_and_goes_on_when_th
             await a.propose({"meanwhile": b"1"})
         await until(lambda: bool(a.status.failure))
         assert "goes on by itself once there is room" in a.status.failure
-        assert three.events["a"].seen[-1] == ("failed", a.status.failure)
+        assert three.listeners["a"].events[-1] == ("failed", a.status.failure)
         with pytest.raises(StoreError, match=os.strerror(error)):
             await a.propose({"refused": b"1"})
         with pytest.raises(StoreError, match=os.strerror(error)):
@@ -108,19 +108,19 @@ async def test_a_leader_whose_disk_is_full_lets_another_lead_and_goes_on_when_th
         quotas["a"].full = False
         await until(lambda: not a.status.failure)
         await until(lambda: a.table.get("after") == b"1")
-        assert await a.read_index() >= second.status.commit
+        assert await a.read_index() >= second.status.commit_index
         for node in three.nodes.values():
             assert node.table.get("before") == b"1"
             assert node.table.get("refused") is None
 
 
-async def test_a_node_goes_on_when_its_port_is_free_again(
+async def test_a_node_resumes_when_its_port_is_free_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._AGAIN", 0.05)
-    quotas: dict[str, Quota] = {}
+    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
+    quotas: dict[str, QuotaDisk] = {}
     async with cluster(
-        tmp_path, "a", "b", disk=lambda path: quotas.update({path.name: Quota(path)}) or quotas[path.name]
+        tmp_path, "a", "b", disk=lambda path: quotas.update({path.name: QuotaDisk(path)}) or quotas[path.name]
     ) as two:
         a = two.nodes["a"]
         quotas["a"].full = True
@@ -133,10 +133,8 @@ async def test_a_node_goes_on_when_its_port_is_free_again(
         await (await two.leader()).propose({"k": b"2"})
 
 
-async def test_a_node_alone_goes_on_when_there_is_room_on_its_disk(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._AGAIN", 0.05)
+async def test_a_single_node_resumes_when_its_disk_has_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
     acknowledged = set()
     async with opened(tmp_path) as node:
         for limit in (4 << 20, 5 << 20):  # also when it has run full before
@@ -147,12 +145,12 @@ async def test_a_node_alone_goes_on_when_there_is_room_on_its_disk(
                     except StoreError:
                         break
                     acknowledged.add(f"{limit}/{i}")
-                assert not node.leading
+                assert not node.is_leader
                 with pytest.raises(StoreError, match="goes on by itself"):
                     await node.propose({"late": b""})
                 await asyncio.sleep(0.2)
                 assert node.status.failure
-            await until(lambda: node.leading)
+            await until(lambda: node.is_leader)
             await node.propose({"after": b""})
             acknowledged.add("after")
         assert set(await node.table.list("", limit=0)) >= {"after"}
@@ -163,12 +161,12 @@ async def test_a_node_alone_goes_on_when_there_is_room_on_its_disk(
             assert node.table.get(key) is not None
 
 
-async def test_a_disk_that_fails_stops_the_node_for_good(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._AGAIN", 0.01)
-    quotas: list[Quota] = []
+async def test_an_io_error_stops_the_node_permanently(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.01)
+    quotas: list[QuotaDisk] = []
 
-    def open_disk(path: Path) -> Quota:
-        quotas.append(Quota(path))
+    def open_disk(path: Path) -> QuotaDisk:
+        quotas.append(QuotaDisk(path))
         return quotas[-1]
 
     node = Driver("a", tmp_path, disk=open_disk)
@@ -183,76 +181,76 @@ async def test_a_disk_that_fails_stops_the_node_for_good(tmp_path: Path, monkeyp
     await node.close()
 
 
-async def test_a_change_of_members_does_not_outlast_a_round_that_fails(tmp_path: Path) -> None:
-    quotas: list[Quota] = []
+async def test_a_failed_cycle_fails_waiting_membership_changes_and_transfers(tmp_path: Path) -> None:
+    quotas: list[QuotaDisk] = []
 
-    def open_disk(path: Path) -> Quota:
-        quotas.append(Quota(path))
+    def open_disk(path: Path) -> QuotaDisk:
+        quotas.append(QuotaDisk(path))
         return quotas[-1]
 
     node = Driver("a", tmp_path, disk=open_disk)
     await node.bootstrap("127.0.0.1:8201")
     await node.open()
-    node.crowded = lambda: True  # so that the sync is on a thread
+    node.has_concurrent_requests = lambda: True  # so that the sync is on a thread
     quotas[-1].full, quotas[-1].error = True, errno.EIO
     written = node.propose({"k": b"v"})
     async with asyncio.timeout(60):
-        while node._rounds._syncing == inf:  # noqa: ASYNC110  # nobody tells
+        while node._node_loop._flush_started_at == inf:  # noqa: ASYNC110  # there is no event for this
             await asyncio.sleep(0)
         results = await asyncio.gather(
-            written, node.add(Server("b", "127.0.0.1:1")), node.transfer(), return_exceptions=True
+            written, node.add(Server("b", "127.0.0.1:1")), node.transfer_leadership(), return_exceptions=True
         )
-    assert [type(each) for each in results] == [OutcomeUnknown, StoreError, MembershipRefused]
+    assert [type(result) for result in results] == [OutcomeUnknown, StoreError, MembershipRefused]
     await node.close()
 
 
-async def test_who_no_longer_waits_for_an_entry_is_forgotten(tmp_path: Path) -> None:
+async def test_a_cancelled_wait_for_an_index_is_unregistered(tmp_path: Path) -> None:
     async with opened(tmp_path) as node:
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0):
-                await node.applied(node.index + 1000)
-        assert not node._raft.reads._unapplied
+                await node.wait_until_applied(node.last_applied + 1000)
+        assert not node._raft.reads._apply_waiters
 
 
-async def test_what_waits_for_a_majority_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.group_commit._MOST_BYTES", 1 << 20)
+async def test_uncommitted_bytes_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("caveau.storage.raft.group_commit._MAX_UNCOMMITTED_BYTES", 1 << 20)
     async with cluster(tmp_path, "a", "b", "c") as three:
         leader = three.nodes["a"]
         await leader.propose({"k": b"v"})
         await three.crash("b")
         await three.crash("c")
-        size, waits = leader._raft.log.size, []
+        size, writes = leader._raft.log.size_bytes, []
 
         async def fill() -> None:
             for i in range(1000):
                 leader.admit()
-                waits.append(leader.propose({f"k{i}": bytes(10_000)}))
+                writes.append(leader.propose({f"k{i}": bytes(10_000)}))
                 await asyncio.sleep(0)
 
         with pytest.raises(Overloaded, match="wait to be committed already"):
             await fill()
-        assert 100 <= len(waits) <= 110
-        assert leader._raft.log.size - size < 1_200_000
-        results = await asyncio.gather(*waits, return_exceptions=True)
+        assert 100 <= len(writes) <= 110
+        assert leader._raft.log.size_bytes - size < 1_200_000
+        results = await asyncio.gather(*writes, return_exceptions=True)
         assert all(isinstance(result, OutcomeUnknown) for result in results)
         leader.admit()  # nothing waits any more
 
 
-async def test_so_is_how_many_wait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.group_commit._MOST", 3)
+async def test_uncommitted_batches_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("caveau.storage.raft.group_commit._MAX_UNCOMMITTED_BATCHES", 3)
     async with opened(tmp_path) as node:
-        waits = [node.propose({"k": b""}) for _ in range(3)]
+        writes = [node.propose({"k": b""}) for _ in range(3)]
         with pytest.raises(Overloaded, match="3 writes"):
             node.admit()
-        await asyncio.gather(*waits)
+        await asyncio.gather(*writes)
         node.admit()
 
 
-async def test_a_full_disk_is_named_and_stops_the_node_which_then_starts_again(tmp_path: Path) -> None:
-    events = Events()
+async def test_a_full_disk_is_reported_and_a_restart_loses_nothing(tmp_path: Path) -> None:
+    listener = RecordingListener()
     acknowledged = 0
     async with opened(tmp_path) as node:
-        node.subscribe(events)
+        node.subscribe(listener)
         with file_size_limit(4 << 20):
             for i in range(40):
                 try:
@@ -262,9 +260,9 @@ async def test_a_full_disk_is_named_and_stops_the_node_which_then_starts_again(t
                 acknowledged += 1
         with pytest.raises(StoreError, match=r"cannot be written|disk"):
             await node.propose({"late": b""})
-        assert not node.leading
+        assert not node.is_leader
         assert node.status.failure
-        assert events.seen[-1][0] == "failed"
+        assert listener.events[-1][0] == "failed"
     assert 0 < acknowledged < 40
     async with opened(tmp_path, new=False) as node:
         assert set(await node.table.list("")) >= {f"k{i}" for i in range(acknowledged)}
@@ -290,7 +288,7 @@ async def test_a_flipped_bit_in_the_log_is_an_error_at_start(tmp_path: Path) -> 
         await Driver("a", tmp_path).open()
 
 
-async def test_a_log_that_is_gone_is_an_error_at_start(tmp_path: Path) -> None:
+async def test_a_missing_log_is_an_error_at_start(tmp_path: Path) -> None:
     async with opened(tmp_path) as node:
         await node.propose({"k": b""})
     await asyncio.to_thread(lambda: segments(tmp_path)[-1].unlink())
@@ -298,7 +296,7 @@ async def test_a_log_that_is_gone_is_an_error_at_start(tmp_path: Path) -> None:
         await Driver("a", tmp_path).open()
 
 
-async def test_a_state_that_is_gone_is_led_up_again_by_the_log(tmp_path: Path) -> None:
+async def test_a_missing_state_file_is_rebuilt_from_the_log(tmp_path: Path) -> None:
     async with opened(tmp_path) as node:
         await node.propose({"k": b"v"})
 
@@ -316,11 +314,11 @@ async def test_a_state_that_is_gone_is_led_up_again_by_the_log(tmp_path: Path) -
 
 @pytest.mark.slow
 async def test_the_log_stays_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.consensus.compaction.TAIL_BYTES", 1 << 20)
+    monkeypatch.setattr("caveau.storage.raft.consensus.compaction._MAX_TRAILING_BYTES", 1 << 20)
     async with opened(tmp_path) as node:
         for i in range(100):
             await node.propose({f"k{i % 7}": bytes(1 << 20)})
-        await until(lambda: node.status.first > 80)
+        await until(lambda: node.status.first_index > 80)
         await node.propose({"after": b""})
         await node.propose({"after": b""})
         assert len(await asyncio.to_thread(segments, tmp_path)) <= 3
@@ -328,52 +326,54 @@ async def test_the_log_stays_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyP
         assert node.table.get("after") == b""
 
 
-async def test_a_node_alone_has_no_entries_in_memory_that_its_state_has(tmp_path: Path) -> None:
+async def test_a_single_node_keeps_no_trailing_entries(tmp_path: Path) -> None:
     async with opened(tmp_path) as node:
         for i in range(700):
             await node.propose({f"k{i % 7}": b"v"})
         async with asyncio.timeout(120):
-            while node.status.last - node.status.first >= 200:  # a slow machine may have dropped some of them before
+            while (
+                node.status.last_index - node.status.first_index >= 200
+            ):  # a slow machine may have dropped some of them before
                 await node.propose({"k": b"v"})
 
 
-async def test_proposals_of_one_moment_are_one_entry(tmp_path: Path) -> None:
+async def test_concurrent_proposals_share_one_entry(tmp_path: Path) -> None:
     async with opened(tmp_path) as node:
-        before = node.status.last
+        before = node.status.last_index
         indexes = await asyncio.gather(*(node.propose({"shared": bytes([i]), f"k{i}": b""}) for i in range(64)))
         assert set(indexes) == {before + 1}
         assert node.table.get("shared") == bytes([63])
 
 
-async def test_nothing_counts_as_applied_before_everybody_is_told(
+async def test_last_applied_advances_only_when_the_cycle_finishes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    applied, told = Event(), Event()
-    apply = SqliteMachine.apply
+    applied, may_finish = Event(), Event()
+    apply = SqliteStateMachine.apply
 
-    def slow(machine: SqliteMachine, steps: Sequence[Step]) -> None:
-        apply(machine, steps)
+    def slow(machine: SqliteStateMachine, updates: Sequence[Update]) -> None:
+        apply(machine, updates)
         applied.set()
-        told.wait(20)
+        may_finish.wait(20)
 
-    async with opened(tmp_path, vital=["k"]) as node:
-        before = node.index
-        monkeypatch.setattr(SqliteMachine, "apply", slow)
+    async with opened(tmp_path, critical_keys=["k"]) as node:
+        before = node.last_applied
+        monkeypatch.setattr(SqliteStateMachine, "apply", slow)
         write = node.propose({"k": b""})  # which a thread applies
         await asyncio.to_thread(applied.wait)
-        assert (node.index, node.status.applied) == (before, before)
-        later = asyncio.ensure_future(node.applied(before + 1))
+        assert (node.last_applied, node.status.last_applied) == (before, before)
+        later = asyncio.ensure_future(node.wait_until_applied(before + 1))
         await asyncio.sleep(0)
         assert not later.done()
-        told.set()
+        may_finish.set()
         await later
-        assert node.index == await write == before + 1
+        assert node.last_applied == await write == before + 1
 
 
-async def test_what_is_too_long_is_refused_with_those_behind_it(tmp_path: Path) -> None:
+async def test_an_oversized_batch_fails_together_with_the_later_ones(tmp_path: Path) -> None:
     async with opened(tmp_path) as node:
-        waits = [node.propose({"k": bytes(61 << 20)}), node.propose({"behind": b""})]
-        results = await asyncio.gather(*waits, return_exceptions=True)
+        writes = [node.propose({"k": bytes(61 << 20)}), node.propose({"behind": b""})]
+        results = await asyncio.gather(*writes, return_exceptions=True)
         assert all(
             isinstance(result, StoreError) and "more than the cluster takes" in str(result) for result in results
         )
@@ -381,7 +381,7 @@ async def test_what_is_too_long_is_refused_with_those_behind_it(tmp_path: Path) 
         assert await node.table.list("") == ["after"]
 
 
-async def test_without_a_majority_the_outcome_is_unknown_and_reads_are_refused(tmp_path: Path) -> None:
+async def test_without_a_quorum_the_outcome_is_unknown_and_reads_fail(tmp_path: Path) -> None:
     async with cluster(tmp_path, "a", "b", "c") as three:
         leader = three.nodes["a"]
         await leader.propose({"k": b"v"})
@@ -393,10 +393,10 @@ async def test_without_a_majority_the_outcome_is_unknown_and_reads_are_refused(t
             await leader.propose({"k": b"x"})
         with pytest.raises(NotLeader):
             await leader.read_index()
-        assert not leader.leading
+        assert not leader.is_leader
 
 
-async def test_it_is_what_the_rest_takes_it_for(tmp_path: Path) -> None:
+async def test_an_unopened_node_and_an_invalid_multiplier_raise_errors(tmp_path: Path) -> None:
     engine = Driver("a", tmp_path)
     with pytest.raises(StoreError, match="not open"):
         await engine.propose({})
@@ -406,41 +406,41 @@ async def test_it_is_what_the_rest_takes_it_for(tmp_path: Path) -> None:
         Driver("a", tmp_path, multiplier=11)
 
 
-class Stuck(Directory):
-    """Nothing is synced until ``held`` is set, or while it is ``full``."""
+class StallingDisk(Directory):
+    """A ``Disk`` whose syncs block until ``unblocked`` is set, and fail while it is ``full``."""
 
-    held = Event()
-    held.set()
+    unblocked = Event()
+    unblocked.set()
     full = False
 
-    def open(self, name: str) -> Handle:
-        return StuckFile(super().open(name))
+    def open(self, name: str) -> OsFile:
+        return StallingFile(super().open(name))
 
-    def create(self, name: str, size: int) -> Handle:
-        return StuckFile(super().create(name, size))
+    def create(self, name: str, size: int) -> OsFile:
+        return StallingFile(super().create(name, size))
 
 
-class StuckFile(Handle):
-    def __init__(self, inner: Handle) -> None:
+class StallingFile(OsFile):
+    def __init__(self, inner: OsFile) -> None:
         super().__init__(os.dup(inner._descriptor))
         inner.close()
         self.free = Lock()
 
     def sync(self) -> None:
-        with using(self):
-            Stuck.held.wait()
-            if Stuck.full:
+        with exclusive_access(self):
+            StallingDisk.unblocked.wait()
+            if StallingDisk.full:
                 raise OSError(errno.ENOSPC, "full")
             super().sync()
 
     def write(self, data: bytes, offset: int) -> None:
-        with using(self):
+        with exclusive_access(self):
             super().write(data, offset)
 
 
 @contextmanager
-def using(file: StuckFile) -> Iterator[None]:
-    """The log is written by one thread at a time."""
+def exclusive_access(file: StallingFile) -> Iterator[None]:
+    """Assert that only one thread at a time writes the log."""
     assert file.free.acquire(blocking=False)
     try:
         yield
@@ -448,101 +448,101 @@ def using(file: StuckFile) -> Iterator[None]:
         file.free.release()
 
 
-@pytest.mark.parametrize("crowded", [False, True])
-async def test_the_event_loop_waits_for_a_quick_disk_unless_others_want_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, crowded: bool
+@pytest.mark.parametrize("concurrent", [False, True])
+async def test_a_fast_disk_is_flushed_inline_unless_there_are_concurrent_requests(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, concurrent: bool
 ) -> None:
-    monkeypatch.setattr(rounds, "_QUICK", 60.0)
+    monkeypatch.setattr(node_loop, "_MAX_INLINE_FLUSH_SECONDS", 60.0)
     synced = set()
-    monkeypatch.setattr(Handle, "sync", lambda file: synced.add(current_thread()))
+    monkeypatch.setattr(OsFile, "sync", lambda file: synced.add(current_thread()))
     async with opened(tmp_path) as node:
-        node.crowded = lambda: crowded
+        node.has_concurrent_requests = lambda: concurrent
         synced.clear()
         await node.propose({"k": b"v"})
-        assert (current_thread() in synced) is not crowded
+        assert (current_thread() in synced) is not concurrent
 
 
-def stuck_at_a(path: Path) -> Directory:
-    return Stuck(path) if path.name == "a" else Directory(path)
+def stalling_disk_for_a(path: Path) -> Directory:
+    return StallingDisk(path) if path.name == "a" else Directory(path)
 
 
 async def test_a_leader_does_not_wait_for_its_own_disk_if_the_others_are_quicker(tmp_path: Path) -> None:
-    async with cluster(tmp_path, "a", "b", "c", disk=stuck_at_a, patient=True) as three:
+    async with cluster(tmp_path, "a", "b", "c", disk=stalling_disk_for_a, long_timeouts=True) as three:
         leader = await three.leader()
         await leader.propose({"k": b"before"})
-        Stuck.held.clear()
+        StallingDisk.unblocked.clear()
         try:
             async with asyncio.timeout(60):
-                await leader.propose({f"k{number}": b"v" for number in range(600)})  # it is time to write the state
+                await leader.propose({f"k{number}": b"v" for number in range(600)})  # enough rows for a flush
                 await leader.propose({"k": b"meanwhile"})
-            assert leader.leading
+            assert leader.is_leader
             assert leader.table.get("k") == b"meanwhile"
             # If the process ended now, the node would still have a log that reaches as far as its state.
             await asyncio.to_thread(shutil.copytree, tmp_path / "a", tmp_path / "copy")
-            assert (await asyncio.to_thread(inspect, tmp_path / "copy")).applied < leader.index
+            assert (await asyncio.to_thread(inspect, tmp_path / "copy")).applied < leader.last_applied
         finally:
-            Stuck.held.set()
-        await until(lambda: leader._raft.log.written)
+            StallingDisk.unblocked.set()
+        await until(lambda: leader._raft.log.is_durable)
         await leader.propose({"k": b"after"})
 
 
 async def test_a_former_leader_waits_for_its_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rounds, "_QUICK", 60.0)  # usually, the event loop would wait for it
-    async with cluster(tmp_path, "a", "b", "c", disk=stuck_at_a, patient=True) as three:
+    monkeypatch.setattr(node_loop, "_MAX_INLINE_FLUSH_SECONDS", 60.0)  # usually, the event loop would wait for it
+    async with cluster(tmp_path, "a", "b", "c", disk=stalling_disk_for_a, long_timeouts=True) as three:
         leader, b = await three.leader(), three.nodes["b"]
-        Stuck.held.clear()
+        StallingDisk.unblocked.clear()
         try:
             await leader.propose({"k": b"1"})
-            await leader.transfer("b")
-            await until(lambda: b.leading)
+            await leader.transfer_leadership("b")
+            await until(lambda: b.is_leader)
             await b.propose({"k": b"2"})
             assert leader._raft.role is Role.FOLLOWER
-            assert b.status.peers[0].match < b.status.commit  # it promises nothing yet
+            assert b.status.peers[0].match_index < b.status.commit_index  # it acknowledges nothing yet
         finally:
-            Stuck.held.set()
+            StallingDisk.unblocked.set()
         await until(lambda: leader.table.get("k") == b"2")
 
 
-async def test_a_leader_whose_disk_turns_out_to_be_full_gets_from_others_what_it_had_not_written(
+async def test_a_leader_whose_flush_fails_gets_its_committed_entries_back_from_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._AGAIN", 0.05)
-    async with cluster(tmp_path, "a", "b", "c", disk=stuck_at_a) as three:
+    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
+    async with cluster(tmp_path, "a", "b", "c", disk=stalling_disk_for_a) as three:
         leader = await three.leader()
-        Stuck.held.clear()
+        StallingDisk.unblocked.clear()
         try:
             for number in range(5):
                 index = await leader.propose({"k": b"%d" % number})
-            monkeypatch.setattr(Stuck, "full", True)
+            monkeypatch.setattr(StallingDisk, "full", True)
         finally:
-            Stuck.held.set()
+            StallingDisk.unblocked.set()
         await until(lambda: bool(leader.status.failure))
-        assert leader._raft.log.on_disk < index
-        monkeypatch.setattr(Stuck, "full", False)
-        await until(lambda: not leader.status.failure and leader.index >= index)
+        assert leader._raft.log.durable_index < index
+        monkeypatch.setattr(StallingDisk, "full", False)
+        await until(lambda: not leader.status.failure and leader.last_applied >= index)
         assert leader.table.get("k") == b"4"
 
 
 async def test_reads_do_not_wait_for_a_disk_that_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with cluster(tmp_path, "a", "b", "c", disk=Stuck, patient=True) as three:
+    async with cluster(tmp_path, "a", "b", "c", disk=StallingDisk, long_timeouts=True) as three:
         leader = await three.leader()
         index = await leader.propose({"k": b"v"})
         for node in three.nodes.values():
-            await node.applied(index)
-        Stuck.held.clear()
+            await node.wait_until_applied(index)
+        StallingDisk.unblocked.clear()
         try:
             write = leader.propose({"k": b"later"})
-            await until(lambda: all(node._raft.log.last > index for node in three.nodes.values()))
+            await until(lambda: all(node._raft.log.last_index > index for node in three.nodes.values()))
             async with asyncio.timeout(10):  # the disk stays stuck for longer
                 for node in three.nodes.values():
                     assert await node.read_index() >= index
                     assert node.table.get("k") == b"v"
             assert not write.done()
-            await until(lambda: leader.busy)
+            await until(lambda: leader.disk_is_busy)
             monkeypatch.setattr(Table, "get", None)  # on the event loop, which may not wait for what is not in memory
             assert await RaftStore(leader).get("k") == b"v"
             monkeypatch.undo()
         finally:
-            Stuck.held.set()
+            StallingDisk.unblocked.set()
         await write
         assert leader.table.get("k") == await RaftStore(leader).get("k") == b"later"

@@ -1,4 +1,4 @@
-"""Three nodes as processes that are killed at any moment, one, some or all: nothing acknowledged is lost."""
+"""Three nodes in separate processes, of which one, two or all are killed at random moments."""
 
 from __future__ import annotations
 
@@ -25,31 +25,31 @@ from caveau.framework.errors import StoreError
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.transport.tls import TlsTransport
 
-def context(side, folder, name):
-    made = ssl.SSLContext(side)
-    made.check_hostname, made.verify_mode = False, ssl.CERT_REQUIRED
-    made.load_verify_locations(folder / "ca.pem")
-    made.load_cert_chain(folder / f"{name}.pem", folder / f"{name}.key")
-    return made
+def make_context(side, folder, name):
+    context = ssl.SSLContext(side)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_REQUIRED
+    context.load_verify_locations(folder / "ca.pem")
+    context.load_cert_chain(folder / f"{name}.pem", folder / f"{name}.key")
+    return context
 
-async def main(folder, name, port, life):
+async def main(folder, name, port, generation):
     folder = Path(folder)
-    sides = [context(side, folder, name) for side in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER)]
+    sides = [make_context(side, folder, name) for side in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER)]
     node = Driver(name, folder / name, TlsTransport(*sides, ("127.0.0.1", int(port))))
     await node.open()
 
     async def write(writer):
         number = 0
         while True:
-            if node.leading:
-                key = f"{life}-{name}-{writer}-{number}"
+            if node.is_leader:
+                key = f"{generation}-{name}-{writer}-{number}"
                 number += 1
                 try:
                     await node.propose({key: key.encode() * (number % 50), f"last/{writer}": key.encode()})
                     os.write(1, key.encode() + b"\\n")
                 except StoreError:
                     pass
-            await asyncio.sleep(0.001 if node.leading else 0.05)
+            await asyncio.sleep(0.001 if node.is_leader else 0.05)
 
     await asyncio.gather(*(write(writer) for writer in range(8)))
 
@@ -58,20 +58,20 @@ asyncio.run(main(*sys.argv[1:]))
 
 
 class Processes:
-    def __init__(self, folder: Path, ports: dict[str, int]) -> None:
-        self._folder, self._ports = folder, ports
-        self._running: dict[str, subprocess.Popen[bytes]] = {}
+    def __init__(self, directory: Path, ports: dict[str, int]) -> None:
+        self._directory, self._ports = directory, ports
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._readers: list[threading.Thread] = []
-        self._lives = 0
+        self._start_count = 0
         self.acknowledged: set[str] = set()
         self.leaders: set[str] = set()
 
     def start(self, name: str) -> None:
-        if name in self._running:
+        if name in self._processes:
             return
-        self._lives += 1
-        command = [sys.executable, "-c", CHILD, self._folder, name, str(self._ports[name]), str(self._lives)]
-        process = self._running[name] = subprocess.Popen(command, stdout=subprocess.PIPE)
+        self._start_count += 1
+        command = [sys.executable, "-c", CHILD, self._directory, name, str(self._ports[name]), str(self._start_count)]
+        process = self._processes[name] = subprocess.Popen(command, stdout=subprocess.PIPE)
         reader = threading.Thread(target=self._read, args=(process,))
         reader.start()
         self._readers.append(reader)
@@ -86,7 +86,7 @@ class Processes:
                     self.leaders.add(key.split("-")[1])
 
     def kill(self, name: str) -> None:
-        process = self._running.pop(name, None)
+        process = self._processes.pop(name, None)
         if process is not None:
             process.send_signal(signal.SIGKILL)
             process.wait()
@@ -100,13 +100,13 @@ class Processes:
 
 @pytest.mark.slow
 @pytest.mark.timeout(300 + 10 * ROUNDS)
-async def test_killed_at_any_moment(tmp_path: Path) -> None:
+async def test_no_acknowledged_write_is_lost_when_processes_are_killed(tmp_path: Path) -> None:
     rng = random.Random()
-    made = await Cluster.in_folder(tmp_path)
-    await made.start(*NAMES)
+    cluster = await Cluster.create(tmp_path)
+    await cluster.start(*NAMES)
     for name in NAMES:
-        await made.nodes.pop(name).close()
-    processes = Processes(tmp_path, made.ports)
+        await cluster.nodes.pop(name).close()
+    processes = Processes(tmp_path, cluster.ports)
     try:
         for _ in range(ROUNDS):
             for name in NAMES:
@@ -119,14 +119,14 @@ async def test_killed_at_any_moment(tmp_path: Path) -> None:
         await asyncio.to_thread(processes.stop)
     print(f"{ROUNDS} rounds, {len(processes.acknowledged)} writes acknowledged, led by {sorted(processes.leaders)}")
     for name in NAMES:
-        node = await made.make(name)
+        node = await cluster.create_node(name)
         await node.open()
     try:
-        await made.leader()
-        for node in made.nodes.values():
+        await cluster.leader()
+        for node in cluster.nodes.values():
             await node.read_index()
             lost = processes.acknowledged - set(await node.table.list(""))
             assert not lost
     finally:
-        for node in made.nodes.values():
+        for node in cluster.nodes.values():
             await node.close()

@@ -12,8 +12,8 @@ from caveau.storage.raft.interface import Server
 from .cluster import cluster
 
 
-async def test_one_that_is_left_goes_on_alone(tmp_path: Path) -> None:
-    async with cluster(tmp_path, "a", "b", "c", patient=True) as three:
+async def test_the_last_survivor_becomes_a_single_node_cluster(tmp_path: Path) -> None:
+    async with cluster(tmp_path, "a", "b", "c", long_timeouts=True) as three:
         for i in range(20):
             await three.nodes["a"].propose({f"k{i}": b"v"})
         await three.nodes["b"].read_index()
@@ -22,19 +22,19 @@ async def test_one_that_is_left_goes_on_alone(tmp_path: Path) -> None:
         for name in "acb":
             await three.crash(name)
     before = await asyncio.to_thread(repair.inspect, tmp_path / "b")
-    assert {server.id for server in before.members.servers} == set("abc")
+    assert {server.id for server in before.configuration.servers} == set("abc")
     address = three.address("b")
     forced = await asyncio.to_thread(repair.force, tmp_path / "b", [Server("b", address)])
     assert (forced.term, forced.last) == (before.term, before.last)
     node = Driver("b", tmp_path / "b")
     await node.open()
-    assert node.leading
+    assert node.is_leader
     assert len(await node.table.list("")) == 20
     await node.propose({"after": b""})
     await node.close()
 
 
-def test_what_cannot_be_repaired(tmp_path: Path) -> None:
+def test_a_missing_directory_and_a_configuration_without_voters_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match="no node's directory"):
         repair.inspect(tmp_path / "nowhere")
     with pytest.raises(StoreError, match="needs a voter"):

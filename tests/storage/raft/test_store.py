@@ -38,7 +38,7 @@ async def test_survives_reopening(tmp_path: Path) -> None:
         await store.close()
 
 
-async def test_a_second_beginning_is_refused(store: RaftStore, tmp_path: Path) -> None:
+async def test_a_second_bootstrap_is_rejected(store: RaftStore, tmp_path: Path) -> None:
     await store.commit({"k": b""})
     await store.close()
     with pytest.raises(StoreError, match="member of a cluster already"):

@@ -1,4 +1,4 @@
-"""The adapter for PySyncObj, and its check at import time that the library behaves as needed."""
+"""The adapter for PySyncObj, and its import-time check that the library behaves as expected."""
 
 from __future__ import annotations
 
@@ -6,63 +6,65 @@ import select
 
 import pysyncobj.syncobj
 import pytest
-from caveau.storage.raft.consensus import pysyncobj_adapter as rules
+from caveau.storage.raft.consensus import pysyncobj_adapter
+from caveau.storage.raft.consensus.pysyncobj_adapter import PySyncObjAdapter
 
 from .node import Node, entry
 
 
-def test_the_installed_library_passes():
-    assert rules._try_rules() is None
+def test_the_installed_library_passes_the_self_check():
+    assert pysyncobj_adapter._self_check() is None
+
+
+def test_the_self_check_detects_a_library_that_starts_no_election(monkeypatch):
+    monkeypatch.setattr(pysyncobj.SyncObj, "doTick", lambda *arguments: None)
+    with pytest.raises(ValueError, match="follower in term 0 with 1, not candidate in 1 with 1"):
+        pysyncobj_adapter._self_check()
 
 
 @pytest.mark.parametrize(
-    ("method", "problem"),
+    ("ignored", "problem"),
     [
-        ("elect", "follower in term 0 with 1, not candidate in 1 with 1"),
-        ("step_down", "leader in term 1 with 1, not follower in 1 with 1"),
-        ("observe_term", "follower in term 1 with 1, not follower in 5 with 1"),
+        ({"type": "response_vote"}, "not leader in 1"),
+        ({"type": "append_entries", "term": 1}, "leader in term 1 with 1, not follower in 1 with 1"),
+        ({"term": 5}, "follower in term 1 with 1, not follower in 5 with 1"),
+        ({"commit_index": 2}, "not follower in 6"),
     ],
+    ids=["vote", "step down", "later term", "commit index"],
 )
-def test_a_library_that_ignores_a_call_is_noticed(monkeypatch, method, problem):
-    monkeypatch.setattr(rules.Rules, method, lambda *arguments: None)
+def test_the_self_check_detects_a_library_that_ignores_a_message(monkeypatch, ignored, problem):
+    deliver = PySyncObjAdapter._deliver
+
+    def filtered(adapter, sender, message):
+        return [] if ignored.items() <= message.items() else deliver(adapter, sender, message)
+
+    monkeypatch.setattr(PySyncObjAdapter, "_deliver", filtered)
     with pytest.raises(ValueError, match=problem):
-        rules._try_rules()
+        pysyncobj_adapter._self_check()
 
 
-@pytest.mark.parametrize(
-    ("ignored", "problem"), [("response_vote", "not leader in 1"), ("commit", "not follower in 6")]
-)
-def test_a_library_that_ignores_a_message_is_noticed(monkeypatch, ignored, problem):
-    receive = rules.Rules.receive
-
-    def filtered(self, node, message):
-        if message["type"] != ignored:
-            receive(self, node, message | ({"commit_index": 0} if ignored == "commit" else {}))
-
-    monkeypatch.setattr(rules.Rules, "receive", filtered)
-    with pytest.raises(ValueError, match=problem):
-        rules._try_rules()
-
-
-def test_a_library_that_sends_nothing_is_noticed(monkeypatch):
-    monkeypatch.setattr(rules._Transport, "send", lambda *arguments: True)
+def test_the_self_check_detects_a_library_that_sends_nothing(monkeypatch):
+    monkeypatch.setattr(pysyncobj_adapter._LoopbackTransport, "send", lambda *arguments: True)
     with pytest.raises(ValueError, match=r"it sends \[\]"):
-        rules._try_rules()
+        pysyncobj_adapter._self_check()
 
 
-def test_a_heartbeat_commits_nothing_by_default():
-    assert rules.heartbeat(3) == {"type": "append_entries", "term": 3, "commit_index": 0}
+def test_becoming_a_follower_commits_nothing():
+    node = Node()
+    node.receive_append(entry(2), prev=1, prev_term=0, term=1)
+    node.raft._adapter.become_follower(3)
+    assert (node.raft.term, node.raft._adapter.commit_index) == (3, 1)
 
 
 def test_an_election_neither_blocks_nor_lets_the_library_compact_a_long_and_old_log(monkeypatch):
     """Its compaction would pickle the state in a forked process."""
     node = Node()
-    node.append(*(entry(index) for index in range(2, 5002)), prev=1, prev_term=0, term=1)
-    library, calls = node.raft._rules._rules, []
+    node.receive_append(*(entry(index) for index in range(2, 5002)), prev=1, prev_term=0, term=1)
+    library, calls = node.raft._adapter._library, []
     library._SyncObj__raftLastApplied = 2
     later = pysyncobj.syncobj.monotonicTime() + 3600
     monkeypatch.setattr(pysyncobj.syncobj, "monotonicTime", lambda: later)
     monkeypatch.setattr(library._SyncObj__serializer, "serialize", lambda *arguments: calls.append("serialize"))
     monkeypatch.setattr(select, "select", lambda *arguments: calls.append(arguments[-1]) or ([], [], []))
-    node.raft._rules.elect()
+    node.raft._adapter.start_election()
     assert (calls, node.raft.term) == ([0], 2)

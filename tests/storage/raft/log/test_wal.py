@@ -10,10 +10,10 @@ from unittest.mock import Mock
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.lab.simulation.disk import SimulatedDisk
-from caveau.storage.raft.log.disk import Directory, may_pass
+from caveau.storage.raft.log.disk import Directory, is_disk_full
 from caveau.storage.raft.log.wal import Entry, Wal
 
-SEGMENT = 2048
+SEGMENT_BYTES = 2048
 
 
 def entry(index: int, term: int = 1, size: int = 50) -> Entry:
@@ -21,7 +21,7 @@ def entry(index: int, term: int = 1, size: int = 50) -> Entry:
 
 
 def filled(disk: SimulatedDisk, count: int = 100) -> Wal:
-    wal = Wal(disk, SEGMENT)
+    wal = Wal(disk, SEGMENT_BYTES)
     wal.open()
     for index in range(1, count + 1):
         wal.append(entry(index))
@@ -31,34 +31,34 @@ def filled(disk: SimulatedDisk, count: int = 100) -> Wal:
     return wal
 
 
-def test_everything_flushed_is_there_again(tmp_path: Path) -> None:
+def test_flushed_entries_and_votes_are_recovered(tmp_path: Path) -> None:
     disk = Directory(tmp_path / "raft")
-    wal = Wal(disk, SEGMENT)
+    wal = Wal(disk, SEGMENT_BYTES)
     assert wal.open().entries == []
     for index in range(1, 200):
         wal.append(entry(index, size=index))
         assert wal.dirty
-        wal.vote(index, "node-a")
+        wal.save_vote(index, "node-a")
         wal.flush()
         assert not wal.dirty
     assert wal.segments > 5
     wal.close()
     disk.close()
     disk = Directory(tmp_path / "raft")
-    found = Wal(disk, SEGMENT).open()
-    assert found.entries == [entry(index, size=index) for index in range(1, 200)]
-    assert (found.term, found.vote, found.torn) == (199, "node-a", False)
+    recovered = Wal(disk, SEGMENT_BYTES).open()
+    assert recovered.entries == [entry(index, size=index) for index in range(1, 200)]
+    assert (recovered.term, recovered.voted_for, recovered.torn) == (199, "node-a", False)
 
 
-def test_what_waits_when_it_is_closed_may_go_on_in_another_segment() -> None:
+def test_closing_can_roll_over_to_a_new_segment() -> None:
     disk = SimulatedDisk()
     wal = filled(disk, 3)
-    wal.append(entry(4, size=2 * SEGMENT))
+    wal.append(entry(4, size=2 * SEGMENT_BYTES))
     wal.close()
-    assert Wal(disk, SEGMENT).open().entries[-1] == entry(4, size=2 * SEGMENT)
+    assert Wal(disk, SEGMENT_BYTES).open().entries[-1] == entry(4, size=2 * SEGMENT_BYTES)
 
 
-def test_files_are_the_owners_and_the_directory_one_process_at_a_time(tmp_path: Path) -> None:
+def test_files_are_private_and_the_directory_is_locked(tmp_path: Path) -> None:
     disk = Directory(tmp_path / "raft")
     Wal(disk).open()
     assert stat.S_IMODE((tmp_path / "raft").stat().st_mode) == 0o700
@@ -67,28 +67,28 @@ def test_files_are_the_owners_and_the_directory_one_process_at_a_time(tmp_path: 
         Directory(tmp_path / "raft")
 
 
-def test_an_entry_replaces_the_one_it_conflicts_with_and_those_behind() -> None:
+def test_an_entry_replaces_all_entries_from_its_index_on() -> None:
     disk = SimulatedDisk()
     wal = filled(disk)
     wal.append(entry(50, term=2))
     wal.append(entry(51, term=2))
     wal.flush()
-    found = Wal(disk, SEGMENT).open()
-    assert found.entries == [*(entry(i) for i in range(1, 50)), entry(50, 2), entry(51, 2)]
+    recovered = Wal(disk, SEGMENT_BYTES).open()
+    assert recovered.entries == [*(entry(i) for i in range(1, 50)), entry(50, 2), entry(51, 2)]
 
 
-def test_begin_forgets_what_was_before() -> None:
+def test_reset_discards_all_earlier_entries() -> None:
     disk = SimulatedDisk()
     wal = filled(disk)
-    wal.begin(entry(500, 3))
+    wal.reset(entry(500, 3))
     wal.append(entry(501, 3))
     wal.flush()
-    assert Wal(disk, SEGMENT).open().entries == [entry(500, 3), entry(501, 3)]
+    assert Wal(disk, SEGMENT_BYTES).open().entries == [entry(500, 3), entry(501, 3)]
 
 
 def test_compaction_keeps_space_bounded() -> None:
     disk = SimulatedDisk()
-    wal = Wal(disk, SEGMENT)
+    wal = Wal(disk, SEGMENT_BYTES)
     wal.open()
     for index in range(1, 2000):
         wal.append(entry(index))
@@ -97,15 +97,15 @@ def test_compaction_keeps_space_bounded() -> None:
             wal.compact(index - 20)
     assert wal.segments <= 4
     assert len(disk.files) <= 7
-    entries = Wal(disk, SEGMENT).open().entries
-    assert entries[0].idx <= 1930
-    assert entries == [entry(i) for i in range(entries[0].idx, 2000)]
+    entries = Wal(disk, SEGMENT_BYTES).open().entries
+    assert entries[0].index <= 1930
+    assert entries == [entry(i) for i in range(entries[0].index, 2000)]
 
 
-def test_segments_go_beside_the_commits() -> None:
-    """And not out of order: those that a disk does not let go are tried again before others."""
+def test_segments_are_removed_in_the_background() -> None:
+    """They are removed in order: one whose removal has failed is retried before later ones."""
     disk, later = SimulatedDisk(), list[Callable[[], None]]()
-    wal = Wal(disk, SEGMENT, later.append)
+    wal = Wal(disk, SEGMENT_BYTES, later.append)
     wal.open()
     for index in range(1, 200):
         wal.append(entry(index))
@@ -117,14 +117,14 @@ def test_segments_go_beside_the_commits() -> None:
     disk.fail_after = 2
     later.pop()()
     disk.fail_after = None
-    assert Wal(disk, SEGMENT).open().entries[-1] == entry(199)
+    assert Wal(disk, SEGMENT_BYTES).open().entries[-1] == entry(199)
     wal.compact(150)
     later.pop()()
     assert len([name for name in disk.files if name.endswith(".wal")]) == wal.segments
-    assert [e.idx for e in Wal(disk, SEGMENT).open().entries][-50:] == [*range(150, 200)]
+    assert [log_entry.index for log_entry in Wal(disk, SEGMENT_BYTES).open().entries][-50:] == [*range(150, 200)]
 
 
-def test_segments_are_used_again_but_for_those_made_for_a_long_entry() -> None:
+def test_segments_are_recycled_unless_they_are_oversized() -> None:
     disk = SimulatedDisk()
     wal = filled(disk, 200)
     wal.append(entry(201, size=10_000))
@@ -133,14 +133,14 @@ def test_segments_are_used_again_but_for_those_made_for_a_long_entry() -> None:
     wal.append(entry(203, size=1000))
     wal.flush()
     wal.compact(203)
-    assert not any(len(file.durable) > SEGMENT for name, file in disk.files.items() if name.startswith("spare"))
-    made: list[str] = []
+    assert not any(len(file.durable) > SEGMENT_BYTES for name, file in disk.files.items() if name.startswith("spare"))
+    created: list[str] = []
     create = disk.create
-    disk.create = lambda name, size: made.append(name) or create(name, size)  # type: ignore[method-assign,func-returns-value]
+    disk.create = lambda name, size: created.append(name) or create(name, size)  # type: ignore[method-assign,func-returns-value]
     for index in range(204, 260):
         wal.append(entry(index))
         wal.flush()
-    assert not made
+    assert not created
 
 
 def test_compaction_after_a_truncation_keeps_what_is_left_of_the_old_run() -> None:
@@ -150,9 +150,9 @@ def test_compaction_after_a_truncation_keeps_what_is_left_of_the_old_run() -> No
         wal.append(entry(index, 2))
     wal.flush()
     wal.compact(40)
-    found = Wal(disk, SEGMENT).open().entries
-    assert found[-1] == entry(89, 2)
-    assert [e for e in found if 40 <= e.idx < 60] == [entry(i) for i in range(40, 60)]
+    recovered = Wal(disk, SEGMENT_BYTES).open().entries
+    assert recovered[-1] == entry(89, 2)
+    assert [log_entry for log_entry in recovered if 40 <= log_entry.index < 60] == [entry(i) for i in range(40, 60)]
 
 
 def test_an_entry_longer_than_a_segment() -> None:
@@ -161,47 +161,47 @@ def test_an_entry_longer_than_a_segment() -> None:
     wal.append(entry(4, size=10_000))
     wal.append(entry(5))
     wal.flush()
-    assert Wal(disk, SEGMENT).open().entries == [entry(1), entry(2), entry(3), entry(4, size=10_000), entry(5)]
+    assert Wal(disk, SEGMENT_BYTES).open().entries == [entry(1), entry(2), entry(3), entry(4, size=10_000), entry(5)]
 
 
 @pytest.mark.parametrize("seed", range(60))
 def test_power_cuts_lose_nothing_that_was_flushed(seed: int) -> None:
     rng = random.Random(seed)
     disk = SimulatedDisk()
-    promised: list[Entry] = []
-    given: list[Entry] = []
+    flushed: list[Entry] = []
+    appended: list[Entry] = []
     vote = (0, "")
     for _ in range(12):
-        wal = Wal(disk, SEGMENT)
-        found = wal.open()
-        first = found.entries[0].idx if found.entries else 1
-        kept = [e for e in promised if e.idx >= first]
-        assert found.entries[: len(kept)] == kept
-        assert found.term >= vote[0]
-        promised = given = list(found.entries)
-        vote = (found.term, found.vote)
+        wal = Wal(disk, SEGMENT_BYTES)
+        recovered = wal.open()
+        first = recovered.entries[0].index if recovered.entries else 1
+        kept = [log_entry for log_entry in flushed if log_entry.index >= first]
+        assert recovered.entries[: len(kept)] == kept
+        assert recovered.term >= vote[0]
+        flushed = appended = list(recovered.entries)
+        vote = (recovered.term, recovered.voted_for)
         pending = vote
         disk.fail_after = rng.choice([None, None, rng.randint(0, 60)])
         try:
             for _ in range(rng.randint(0, 30)):
                 for _ in range(rng.randint(1, 6)):
-                    last = given[-1].idx if given else 0
+                    last = appended[-1].index if appended else 0
                     if last and rng.random() < 0.1:
-                        last = rng.randint(given[0].idx, last)
-                        if promised and last < promised[-1].idx:
-                            promised = [e for e in promised if e.idx <= last]
-                        given = [e for e in given if e.idx <= last]
+                        last = rng.randint(appended[0].index, last)
+                        if flushed and last < flushed[-1].index:
+                            flushed = [log_entry for log_entry in flushed if log_entry.index <= last]
+                        appended = [log_entry for log_entry in appended if log_entry.index <= last]
                     new = Entry(rng.randbytes(rng.choice([0, 30, 700])), last + 1, pending[0] + 1)
-                    given = [*given, new]
+                    appended = [*appended, new]
                     wal.append(new)
                 if rng.random() < 0.2:
                     pending = (pending[0] + 1, rng.choice("abc"))
-                    wal.vote(*pending)
+                    wal.save_vote(*pending)
                 if rng.random() < 0.8:
                     wal.flush()
-                    promised, vote = list(given), pending
-                if rng.random() < 0.1 and promised:
-                    wal.compact(promised[len(promised) // 2].idx)
+                    flushed, vote = list(appended), pending
+                if rng.random() < 0.1 and flushed:
+                    wal.compact(flushed[len(flushed) // 2].index)
         except (StoreError, OSError):
             pass
         disk.cut_power(rng)
@@ -213,17 +213,17 @@ def flip(disk: SimulatedDisk, name: str, at: int) -> None:
 
 @pytest.mark.parametrize("which", [0, 1, -1])
 @pytest.mark.parametrize("at", [2, 30, 40, 60, 100, 400, 700])
-def test_a_flipped_bit_is_noticed(which: int, at: int) -> None:
+def test_a_flipped_bit_is_detected(which: int, at: int) -> None:
     disk = SimulatedDisk()
     wal = filled(disk)
     wal.close()
     name = sorted(n for n in disk.files if n.endswith(".wal"))[which]
     flip(disk, name, at)
     with pytest.raises(StoreError, match=f"{name} of the log of the cluster is damaged"):
-        Wal(disk, SEGMENT).open()
+        Wal(disk, SEGMENT_BYTES).open()
 
 
-def test_a_torn_tail_is_cut_off_and_said() -> None:
+def test_a_torn_write_is_truncated_and_reported() -> None:
     disk = SimulatedDisk()
     wal = filled(disk, 10)
     for index in (11, 12, 13):
@@ -231,25 +231,25 @@ def test_a_torn_tail_is_cut_off_and_said() -> None:
     wal.flush()
     name = sorted(n for n in disk.files if n.endswith(".wal"))[-1]
     at = disk.read(name).index(entry(12).command)
-    flip(disk, name, at)  # of a batch that was cut short: 12 is torn, 13 is whole
-    found = Wal(disk, SEGMENT).open()
-    assert found.torn
-    assert found.entries == [entry(i) for i in range(1, 12)]
-    assert not Wal(disk, SEGMENT).open().torn
+    flip(disk, name, at)  # as in an interrupted write: 12 is torn, 13 is intact
+    recovered = Wal(disk, SEGMENT_BYTES).open()
+    assert recovered.torn
+    assert recovered.entries == [entry(i) for i in range(1, 12)]
+    assert not Wal(disk, SEGMENT_BYTES).open().torn
 
 
 @pytest.mark.parametrize("which", [1, 2, -1])
-def test_a_missing_segment_is_noticed(which: int) -> None:
+def test_a_missing_segment_is_detected(which: int) -> None:
     disk = SimulatedDisk()
     filled(disk)
     name = sorted(n for n in disk.files if n.endswith(".wal"))[which]
     del disk.files[name]
     with pytest.raises(StoreError, match="missing"):
-        Wal(disk, SEGMENT).open()
+        Wal(disk, SEGMENT_BYTES).open()
 
 
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EROFS, errno.EIO])
-def test_a_disk_that_refuses_is_named_and_nothing_is_promised_any_more(code: int) -> None:
+def test_after_a_write_error_every_flush_fails(code: int) -> None:
     disk = SimulatedDisk()
     wal = filled(disk, 10)
     disk.fail_after, disk.error = 0, code
@@ -260,26 +260,26 @@ def test_a_disk_that_refuses_is_named_and_nothing_is_promised_any_more(code: int
     wal.append(entry(12))
     with pytest.raises(StoreError, match="cannot be written") as later:
         wal.flush()
-    assert may_pass(later.value) is (code != errno.EIO)  # a leader can see this error before the first one
+    assert is_disk_full(later.value) is (code != errno.EIO)  # a leader can see this error before the first one
     wal.close()
-    assert [e.idx for e in Wal(disk, SEGMENT).open().entries][:10] == list(range(1, 11))
+    assert [log_entry.index for log_entry in Wal(disk, SEGMENT_BYTES).open().entries][:10] == list(range(1, 11))
 
 
-def test_a_log_of_another_user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_permission_error_explains_the_fix(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     disk = Directory(tmp_path / "raft")
-    wal = Wal(disk, SEGMENT)
+    wal = Wal(disk, SEGMENT_BYTES)
     wal.open()
     wal.close()
     (segment,) = (tmp_path / "raft").glob("*.wal")
     monkeypatch.setattr(Path, "read_bytes", Mock(side_effect=PermissionError(errno.EACCES, "denied", str(segment))))
     with pytest.raises(StoreError, match=f"{segment}: denied; the server must run as the user"):
-        Wal(disk, SEGMENT).open()
+        Wal(disk, SEGMENT_BYTES).open()
 
 
 def test_a_full_disk(tmp_path: Path, limit: Callable[[int], None]) -> None:
-    wal = Wal(Directory(tmp_path / "raft"), SEGMENT)
+    wal = Wal(Directory(tmp_path / "raft"), SEGMENT_BYTES)
     wal.open()
-    limit(SEGMENT // 2)
+    limit(SEGMENT_BYTES // 2)
     for index in range(1, 100):
         wal.append(entry(index, size=20 * index))
     with pytest.raises(StoreError, match="File too large"):
@@ -288,7 +288,7 @@ def test_a_full_disk(tmp_path: Path, limit: Callable[[int], None]) -> None:
 
 @pytest.fixture
 def limit() -> object:
-    """No file may grow beyond so many bytes: what a full disk does, near enough."""
+    """Provide a function that limits the size of files, which approximates a full disk."""
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -296,13 +296,13 @@ def limit() -> object:
     resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
 
-def test_a_directory_that_cannot_be_made(tmp_path: Path) -> None:
+def test_a_directory_that_cannot_be_created(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(OSError, match=r"Not a directory|File exists"):
         Directory(tmp_path / "file" / "raft")
 
 
-def test_one_sync_for_all_that_waits() -> None:
+def test_one_sync_covers_all_queued_records() -> None:
     disk = SimulatedDisk()
     wal = Wal(disk, 1 << 20)
     wal.open()

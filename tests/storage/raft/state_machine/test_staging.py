@@ -1,4 +1,4 @@
-"""A state that is staged: after every crash it is as far as the state says, and another is not lost for it."""
+"""Staging a snapshot for a restore, across crashes and leader changes."""
 
 from __future__ import annotations
 
@@ -11,111 +11,113 @@ from pathlib import Path
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.raft.log import commands
-from caveau.storage.raft.log.commands import Kind
+from caveau.storage.raft.log.commands import EntryKind
 from caveau.storage.raft.log.wal import Entry
-from caveau.storage.raft.state_machine.base import steps
-from caveau.storage.raft.state_machine.sqlite import SqliteMachine
+from caveau.storage.raft.state_machine.base import to_updates
+from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.table import connect
 
 from ..cluster import cluster, until
 
 
-def entry(index: int, kind: Kind = Kind.BATCH, **rows: bytes | None) -> Entry:
-    plain = {Kind.RESTORE: commands.RESTORE, Kind.DROP: commands.DROP}
-    return Entry(plain.get(kind) or commands.batch(rows, kind), index, 1)
+def entry(index: int, kind: EntryKind = EntryKind.BATCH, **rows: bytes | None) -> Entry:
+    plain = {EntryKind.RESTORE: commands.RESTORE, EntryKind.DROP: commands.DROP}
+    return Entry(plain.get(kind) or commands.encode_batch(rows, kind), index, 1)
 
 
 LOG = [
     entry(2, a=b"old", b=b"old"),
-    entry(3, Kind.STAGE),
-    entry(4, Kind.STAGE, a=b"new"),
+    entry(3, EntryKind.STAGE),
+    entry(4, EntryKind.STAGE, a=b"new"),
     entry(5, b=b"later"),
-    entry(6, Kind.STAGE, c=b"new"),
-    entry(7, Kind.RESTORE),
+    entry(6, EntryKind.STAGE, c=b"new"),
+    entry(7, EntryKind.RESTORE),
     entry(8, d=b"last"),
 ]
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[SqliteMachine]:
-    made = opened(tmp_path)
-    yield made
-    made.close()
+def machine(tmp_path: Path) -> Iterator[SqliteStateMachine]:
+    state_machine = opened(tmp_path)
+    yield state_machine
+    state_machine.close()
 
 
-def opened(path: Path) -> SqliteMachine:
-    machine = SqliteMachine(path)
+def opened(path: Path) -> SqliteStateMachine:
+    machine = SqliteStateMachine(path)
     machine.open()
     return machine
 
 
-def rows(machine: SqliteMachine) -> dict[str, bytes]:
-    machine.store()
+def rows(machine: SqliteStateMachine) -> dict[str, bytes]:
+    machine.flush()
     assert machine.table is not None
     with closing(connect(machine.table.path)) as reader:
         return dict(reader.execute("SELECT k, v FROM entries"))
 
 
 def files(path: Path) -> list[str]:
-    return sorted(found.name.partition("-")[0] for found in path.glob("*.sqlite3"))
+    return sorted(file.name.partition("-")[0] for file in path.glob("*.sqlite3"))
 
 
-def test_it_takes_the_place_of_the_state_at_one_entry(machine: SqliteMachine, tmp_path: Path) -> None:
-    for one in LOG:
+def test_the_staged_snapshot_replaces_the_state_at_the_restore_entry(
+    machine: SqliteStateMachine, tmp_path: Path
+) -> None:
+    for log_entry in LOG:
         before = rows(machine)
-        machine.apply(steps([one]))
-        if one.idx in (3, 4, 6):
+        machine.apply(to_updates([log_entry]))
+        if log_entry.index in (3, 4, 6):
             assert rows(machine) == before
-            assert machine.staging == 3
+            assert machine.staging_index == 3
     assert rows(machine) == {"a": b"new", "c": b"new", "d": b"last"}
-    assert (machine.index, machine.staging) == (8, 0)
+    assert (machine.index, machine.staging_index) == (8, 0)
     assert files(tmp_path) == ["state"]
 
 
-def test_it_is_never_ahead_of_the_log(machine: SqliteMachine, tmp_path: Path) -> None:
+def test_a_restore_is_never_ahead_of_the_durable_log(machine: SqliteStateMachine, tmp_path: Path) -> None:
     """Otherwise, this node would not start again."""
 
     def full(index: int) -> None:
         raise StoreError(f"entry {index} is not on disk")
 
-    machine.apply(steps(LOG[:5]))
-    machine.log_first = full
+    machine.apply(to_updates(LOG[:5]))
+    machine.wait_for_log = full
     with pytest.raises(StoreError, match="entry 7 is not on disk"):
-        machine.apply(steps(LOG[5:6]))
+        machine.apply(to_updates(LOG[5:6]))
     assert (machine.index, files(tmp_path)) == (6, ["staged", "state"])
 
 
 @pytest.mark.parametrize("crash", range(1, 9))
-def test_after_a_crash_the_log_leads_to_the_same(tmp_path: Path, crash: int) -> None:
-    """On disk is the state of any entry, and at least as much of what is staged."""
+def test_replaying_the_log_after_a_crash_completes_the_restore(tmp_path: Path, crash: int) -> None:
+    """A crash can leave the state file at any entry, and the staging file at least as far."""
     path, kept = tmp_path / "running", tmp_path / "kept"
     path.mkdir()
     kept.mkdir()
     machine = opened(path)
-    machine.apply(steps([one for one in LOG if one.idx <= crash]))
+    machine.apply(to_updates([log_entry for log_entry in LOG if log_entry.index <= crash]))
     machine.checkpoint()
     for file in path.glob("state-*"):
         shutil.copy(file, kept)
-    machine.apply(steps([one for one in LOG if crash < one.idx < 7]))
+    machine.apply(to_updates([log_entry for log_entry in LOG if crash < log_entry.index < 7]))
     for file in path.glob("staged-*"):
         shutil.copy(file, kept)
     machine.close()
     after = opened(kept)
     assert after.index == max(crash, 1)
-    assert bool(after.staging) == (3 <= crash < 7)
-    after.apply(steps([one for one in LOG if one.idx > after.index]))
+    assert bool(after.staging_index) == (3 <= crash < 7)
+    after.apply(to_updates([log_entry for log_entry in LOG if log_entry.index > after.index]))
     assert rows(after) == {"a": b"new", "c": b"new", "d": b"last"}
     after.close()
 
 
-def test_one_that_is_missing_or_too_short_is_named(machine: SqliteMachine, tmp_path: Path) -> None:
-    machine.apply(steps(LOG[:2]))
+def test_a_missing_or_outdated_staging_file_is_reported(machine: SqliteStateMachine, tmp_path: Path) -> None:
+    machine.apply(to_updates(LOG[:2]))
     short = tmp_path / "short"
     (staged,) = tmp_path.glob("staged-*.sqlite3")
     machine.close()
     shutil.copy(staged, short)
     again = opened(tmp_path)
-    again.apply(steps(LOG[2:4]))
+    again.apply(to_updates(LOG[2:4]))
     again.close()
     staged.unlink()
     with pytest.raises(StoreError, match="is missing"):
@@ -125,33 +127,33 @@ def test_one_that_is_missing_or_too_short_is_named(machine: SqliteMachine, tmp_p
         opened(tmp_path)
 
 
-def test_what_was_dropped_goes_once_that_is_on_disk(machine: SqliteMachine, tmp_path: Path) -> None:
-    machine.apply(steps([*LOG[:3], entry(5, Kind.DROP)]))
-    assert machine.staging == 0
+def test_a_dropped_staging_file_is_deleted_at_the_next_checkpoint(machine: SqliteStateMachine, tmp_path: Path) -> None:
+    machine.apply(to_updates([*LOG[:3], entry(5, EntryKind.DROP)]))
+    assert machine.staging_index == 0
     assert files(tmp_path) == ["staged", "state"]
     machine.checkpoint()
     assert files(tmp_path) == ["state"]
-    machine.apply(steps([entry(6, Kind.RESTORE)]))
+    machine.apply(to_updates([entry(6, EntryKind.RESTORE)]))
     assert rows(machine) == {"a": b"old", "b": b"old"}
 
 
-async def test_another_leader_drops_it(tmp_path: Path) -> None:
-    async with cluster(tmp_path, "a", "b", "c", patient=True) as three:
+async def test_a_new_leader_drops_the_staged_snapshot(tmp_path: Path) -> None:
+    async with cluster(tmp_path, "a", "b", "c", long_timeouts=True) as three:
         leader = await three.leader()
         await leader.propose({f"k{i}": b"v" * 100 for i in range(5000)})
         await leader.snapshot(str(tmp_path / "saved"))
 
-        async def restore_in_vain() -> None:
+        async def restore_across_a_leader_change() -> None:
             async with leader.restoring(str(tmp_path / "saved")) as switch:
-                await until(lambda: all(node._machine.staging for node in three.nodes.values()))
+                await until(lambda: all(node._state_machine.staging_index for node in three.nodes.values()))
                 await leader.propose({"kept": b"v"})
-                await leader.transfer()
-                await until(lambda: leader.leader is not None and not leader.leading)
+                await leader.transfer_leadership()
+                await until(lambda: leader.leader is not None and not leader.is_leader)
                 await switch()
 
         with pytest.raises(StoreError, match="not the leader"):
-            await restore_in_vain()
-        await until(lambda: not any(node._machine.staging for node in three.nodes.values()))
+            await restore_across_a_leader_change()
+        await until(lambda: not any(node._state_machine.staging_index for node in three.nodes.values()))
         other = await three.leader()
         await other.propose({"later": b"v"})
         for node in three.nodes.values():
@@ -164,22 +166,22 @@ async def test_another_leader_drops_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-async def test_a_node_that_joins_while_a_state_is_staged_gets_what_it_became(tmp_path: Path) -> None:
-    async with cluster(tmp_path, "a") as one:
-        leader = one.nodes["a"]
+async def test_a_node_that_joins_during_a_restore_gets_the_restored_state(tmp_path: Path) -> None:
+    async with cluster(tmp_path, "a") as log_entry:
+        leader = log_entry.nodes["a"]
         await leader.propose({f"k{i}": b"v" * 1000 for i in range(3000)})
         await leader.snapshot(str(tmp_path / "saved"))
         await leader.propose({"late": b"v"})
-        for number in range(2000):  # so that the log does not have all
+        for number in range(2000):  # so that the log is compacted
             await leader.propose({"n": str(number).encode()})
         async with leader.restoring(str(tmp_path / "saved")) as switch:
-            joining = asyncio.create_task(one.join("b", voter=False))
-            await until(lambda: "b" in one.nodes and one.nodes["b"]._rounds is not None)
+            joining = asyncio.create_task(log_entry.join("b", voter=False))
+            await until(lambda: "b" in log_entry.nodes and log_entry.nodes["b"]._node_loop is not None)
             await asyncio.sleep(0.3)
-            assert one.nodes["b"].status.applied < leader.status.applied
+            assert log_entry.nodes["b"].status.last_applied < leader.status.last_applied
             await switch()
         new = await joining
-        await until(lambda: new.index >= leader.index, 60)
+        await until(lambda: new.last_applied >= leader.last_applied, 60)
         await new.read_index()
         assert new.table.get("k0") == b"v" * 1000
         assert new.table.get("late") is None

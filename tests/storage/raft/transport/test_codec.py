@@ -1,33 +1,92 @@
+"""The wire format of the messages, and the rejection of malformed ones."""
+
 from __future__ import annotations
 
 import random
 from contextlib import suppress
-from typing import Any
+from typing import get_args
 
+import msgpack
 import pytest
 from caveau.storage.raft.log.wal import Entry
-from caveau.storage.raft.transport.messages import Malformed, decode, encode, msgpack
+from caveau.storage.raft.transport import messages
+from caveau.storage.raft.transport.codec import MalformedMessage, decode, encode
 
-APPEND: dict[str, Any] = {
-    "type": "append_entries",
-    "term": 3,
-    "commit_index": 5,
-    "entries": [Entry(b"\0x", 7, 2), Entry(b"\0y", 8, 3)],
-    "prevLogIdx": 6,
-    "prevLogTerm": 2,
-    "seq": 1,
-    "sent": 1.5,
-    "lease": 0.5,
-    "timeout": 0.8,
-}
+APPEND_ENTRIES = messages.AppendEntries(
+    term=3, prev_log_index=6, prev_log_term=2, entries=[Entry(b"\0x", 7, 2), Entry(b"\0y", 8, 3)], leader_commit=5,
+    read_round=1, sent_at=1.5, lease_seconds=0.5, election_timeout_seconds=0.8,
+)  # fmt: skip
+APPEND_ON_WIRE = {
+    "type": "append_entries", "term": 3, "commit_index": 5, "entries": [[b"\0x", 7, 2], [b"\0y", 8, 3]],
+    "prevLogIdx": 6, "prevLogTerm": 2, "seq": 1, "sent": 1.5, "lease": 0.5, "timeout": 0.8,
+}  # fmt: skip
+
+# What released versions send and expect. Never change the right-hand sides: a rolling upgrade depends on them.
+WIRE_FORMATS = [
+    (APPEND_ENTRIES, APPEND_ON_WIRE),
+    (
+        messages.AppendEntriesResponse(
+            term=3, success=True, next_index=9, conflict=False, read_round=1, sent_at=1.5, fsync_seconds=0.25
+        ),
+        {"type": "next_node_idx", "next_node_idx": 9, "reset": False, "success": True, "term": 3, "seq": 1, "sent": 1.5,
+         "fsync": 0.25},
+    ),
+    (
+        messages.RequestVote(term=3, last_log_index=8, last_log_term=2, leadership_transfer=True),
+        {"type": "request_vote", "term": 3, "last_log_index": 8, "last_log_term": 2, "transfer": True},
+    ),
+    (messages.RequestVoteResponse(term=3), {"type": "response_vote", "term": 3}),
+    (
+        messages.PreVote(term=3, last_log_index=8, last_log_term=2),
+        {"type": "ask_vote", "term": 3, "last_log_index": 8, "last_log_term": 2},
+    ),
+    (messages.PreVoteResponse(term=3, granted=True), {"type": "would_vote", "term": 3, "granted": True}),
+    (messages.StaleTermResponse(term=3), {"type": "newer_term", "term": 3}),
+    (messages.TimeoutNow(term=3), {"type": "timeout_now", "term": 3}),
+    (messages.MatchIndexCheck(term=3, match_index=8), {"type": "confirmed", "term": 3, "index": 8}),
+    (
+        messages.InstallSnapshot(
+            term=3, transfer_id=1, last_included_index=8, last_included_term=2, configuration=b"c",
+            configuration_index=4, size=100, offset=99, data=b"d", sha256=b"h",
+        ),
+        {"type": "snapshot", "term": 3, "number": 1, "index": 8, "last_term": 2, "members": b"c", "members_index": 4,
+         "size": 100, "offset": 99, "data": b"d", "sha256": b"h"},
+    ),
+    (
+        messages.InstallSnapshotResponse(term=3, transfer_id=1, next_offset=99),
+        {"type": "snapshot_ack", "term": 3, "number": 1, "offset": 99},
+    ),
+    (messages.ReadIndex(request_id=7), {"type": "read_index", "id": 7}),
+    (messages.ReadIndexResponse(request_id=7, index=8), {"type": "read_answer", "id": 7, "index": 8}),
+    (messages.NodeRemoved(configuration_index=4), {"type": "removed", "index": 4}),
+]  # fmt: skip
+EVERY_MESSAGE = pytest.mark.parametrize(
+    ("message", "on_wire"), WIRE_FORMATS, ids=[type(message).__name__ for message, _ in WIRE_FORMATS]
+)
 
 
-def test_what_is_sent_arrives() -> None:
-    assert decode(encode(dict(APPEND))) == APPEND
+def test_every_message_type_has_a_pinned_wire_format():
+    assert {type(message) for message, _ in WIRE_FORMATS} == set(get_args(messages.Message))
+
+
+@EVERY_MESSAGE
+def test_the_wire_format_does_not_change(message, on_wire):
+    assert encode(message) == msgpack.packb(on_wire)
+    assert decode(msgpack.packb(on_wire)) == message
+    assert decode(msgpack.packb(dict(reversed(on_wire.items())))) == message
+
+
+@EVERY_MESSAGE
+def test_a_missing_or_mistyped_field_is_rejected(message, on_wire):
+    for field in on_wire:
+        without_field = {key: value for key, value in on_wire.items() if key != field}
+        for malformed in (without_field, on_wire | {field: -1}, on_wire | {field: {}}):
+            with pytest.raises(MalformedMessage):
+                decode(msgpack.packb(malformed))
 
 
 @pytest.mark.parametrize(
-    ("change", "why"),
+    ("change", "reason"),
     [
         ({"term": "3"}, "term of append_entries"),
         ({"term": -1}, "term of append_entries"),
@@ -41,31 +100,25 @@ def test_what_is_sent_arrives() -> None:
         ({"entries": [[b"x", 7, 4]]}, "do not follow"),
     ],
 )
-def test_another_shape_is_refused(change: dict[str, Any], why: str) -> None:
-    with pytest.raises(Malformed, match=why):
-        decode(msgpack.packb(APPEND | change))
+def test_an_invalid_append_entries_is_rejected(change, reason):
+    with pytest.raises(MalformedMessage, match=reason):
+        decode(msgpack.packb(APPEND_ON_WIRE | change))
 
 
-def test_what_a_later_version_adds_is_ignored() -> None:
-    assert decode(msgpack.packb(APPEND | {"extra": 1, "other": [2]})) == APPEND
-    assert decode(msgpack.packb(APPEND | {"type": "apply_command"})) is None
+def test_fields_and_message_types_of_later_versions_are_ignored():
+    assert decode(msgpack.packb(APPEND_ON_WIRE | {"extra": 1, "other": [2]})) == APPEND_ENTRIES
+    assert decode(msgpack.packb(APPEND_ON_WIRE | {"type": "apply_command"})) is None
 
 
-def test_a_missing_field_is_refused() -> None:
-    for field in APPEND:
-        with pytest.raises(Malformed):
-            decode(msgpack.packb({key: value for key, value in APPEND.items() if key != field}))
-
-
-def test_noise_is_refused_and_nothing_else_happens() -> None:
+def test_corrupted_bytes_raise_nothing_but_malformed_message():
     rng = random.Random(1)
-    whole = encode(dict(APPEND))
+    valid = encode(APPEND_ENTRIES)
     for _ in range(3000):
-        data = bytearray(whole)
+        data = bytearray(valid)
         for _ in range(rng.randint(1, 6)):
             data[rng.randrange(len(data))] = rng.randrange(256)
-        with suppress(Malformed):
+        with suppress(MalformedMessage):
             decode(bytes(data[: rng.randint(0, len(data))]) if rng.random() < 0.3 else bytes(data))
     for data in (b"", b"\x91" * 100_000, b"\xdf\xff\xff\xff\xff", b"\xc7\x08\x05" + bytes(8), rng.randbytes(1000)):
-        with pytest.raises(Malformed):
+        with pytest.raises(MalformedMessage):
             decode(data)

@@ -1,4 +1,4 @@
-"""Who may speak, and what becomes of those who speak nonsense."""
+"""The TLS transport: authentication of peers, reconnects, and malformed frames."""
 
 from __future__ import annotations
 
@@ -12,91 +12,92 @@ from typing import Any
 
 import pytest
 from caveau.storage.raft.interface import Server
-from caveau.storage.raft.transport.messages import LONGEST, Message, encode
-from caveau.storage.raft.transport.tls import ALPN, TlsTransport, name_of
+from caveau.storage.raft.transport.codec import MAX_MESSAGE_BYTES, encode
+from caveau.storage.raft.transport.messages import Message, TimeoutNow
+from caveau.storage.raft.transport.tls import ALPN, TlsTransport, node_id_of
 from caveau.tests.peers import free_port
 
-from ..certificates import Authority
+from ..certificates import CertificateAuthority
 from ..cluster import until
 
-HELLO = {"type": "timeout_now", "term": 1}
+MESSAGE = TimeoutNow(term=1)
 
 
-class Mailbox:
+class RecordingReceiver:
     def __init__(self) -> None:
         self.messages: list[tuple[str, Message]] = []
-        self.there: set[str] = set()
+        self.peers: set[str] = set()
         self.changes: list[bool] = []
 
-    def received(self, node: str, message: Message) -> None:
+    def on_message(self, node: str, message: Message) -> None:
         self.messages.append((node, message))
 
-    def connected(self, node: str, is_there: bool) -> None:
-        (self.there.add if is_there else self.there.discard)(node)
-        self.changes.append(is_there)
+    def on_connection_change(self, node: str, connected: bool) -> None:
+        (self.peers.add if connected else self.peers.discard)(node)
+        self.changes.append(connected)
 
 
 @pytest.fixture
-async def authority(tmp_path: Path) -> Authority:
-    return await asyncio.to_thread(Authority, tmp_path)
+async def ca(tmp_path: Path) -> CertificateAuthority:
+    return await asyncio.to_thread(CertificateAuthority, tmp_path)
 
 
 class Node:
     def __init__(self, transport: TlsTransport, port: int) -> None:
-        self.transport, self.port, self.mail = transport, port, Mailbox()
+        self.transport, self.port, self.receiver = transport, port, RecordingReceiver()
 
     @property
     def address(self) -> str:
         return f"127.0.0.1:{self.port}"
 
 
-async def start(authority: Authority, name: str) -> Node:
+async def start(ca: CertificateAuthority, name: str) -> Node:
     port = free_port()
-    contexts = await asyncio.to_thread(authority.contexts, name)
+    contexts = await asyncio.to_thread(ca.contexts, name)
     node = Node(TlsTransport(*contexts, ("127.0.0.1", port)), port)
-    await node.transport.start(node.mail)
+    await node.transport.start(node.receiver)
     return node
 
 
 @pytest.fixture
-async def node(authority: Authority) -> AsyncIterator[Node]:
-    node = await start(authority, "a")
+async def node(ca: CertificateAuthority) -> AsyncIterator[Node]:
+    node = await start(ca, "a")
     yield node
     await node.transport.close()
 
 
-async def test_messages_go_both_ways_though_only_one_knows_the_other(authority: Authority, node: Node) -> None:
-    other = await start(authority, "b")
-    other.transport.reach([Server("a", node.address)])
-    await until(lambda: node.mail.there == {"b"} and other.mail.there == {"a"})
-    other.transport.send("a", HELLO)
-    node.transport.send("b", HELLO | {"term": 2})
-    await until(lambda: bool(node.mail.messages and other.mail.messages))
-    assert node.mail.messages == [("b", HELLO)]
-    assert other.mail.messages == [("a", HELLO | {"term": 2})]
+async def test_one_connection_carries_messages_in_both_directions(ca: CertificateAuthority, node: Node) -> None:
+    other = await start(ca, "b")
+    other.transport.set_peers([Server("a", node.address)])
+    await until(lambda: node.receiver.peers == {"b"} and other.receiver.peers == {"a"})
+    other.transport.send("a", MESSAGE)
+    node.transport.send("b", TimeoutNow(term=2))
+    await until(lambda: bool(node.receiver.messages and other.receiver.messages))
+    assert node.receiver.messages == [("b", MESSAGE)]
+    assert other.receiver.messages == [("a", TimeoutNow(term=2))]
     await other.transport.close()
-    await until(lambda: not node.mail.there)
+    await until(lambda: not node.receiver.peers)
 
 
-async def test_a_node_is_dialled_again_until_it_is_there(authority: Authority, node: Node) -> None:
-    other = await start(authority, "b")
+async def test_a_peer_is_redialed_until_it_listens(ca: CertificateAuthority, node: Node) -> None:
+    other = await start(ca, "b")
     await other.transport.close()
-    node.transport.reach([Server("b", other.address)])
+    node.transport.set_peers([Server("b", other.address)])
     await asyncio.sleep(0.15)
-    await other.transport.start(other.mail)
-    await until(lambda: node.mail.there == {"b"})
+    await other.transport.start(other.receiver)
+    await until(lambda: node.receiver.peers == {"b"})
     await other.transport.close()
 
 
-async def test_another_node_at_the_address_is_not_taken_for_it(authority: Authority, node: Node) -> None:
-    other = await start(authority, "c")
-    node.transport.reach([Server("b", other.address)])
+async def test_a_peer_with_an_unexpected_id_is_rejected(ca: CertificateAuthority, node: Node) -> None:
+    other = await start(ca, "c")
+    node.transport.set_peers([Server("b", other.address)])
     await asyncio.sleep(0.3)
-    assert not node.mail.there
+    assert not node.receiver.peers
     await other.transport.close()
 
 
-async def speak(node: Node, context: ssl.SSLContext, data: bytes) -> bytes:
+async def send_raw(node: Node, context: ssl.SSLContext, data: bytes) -> bytes:
     context.check_hostname = False
     reader, writer = await asyncio.open_connection("127.0.0.1", node.port, ssl=context, server_hostname="a")
     writer.write(data)
@@ -111,8 +112,8 @@ def elsewhere(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("elsewhere")
 
 
-async def test_whoever_is_not_of_the_cluster_is_refused(node: Node, elsewhere: Path) -> None:
-    foreign = await asyncio.to_thread(Authority, elsewhere)
+async def test_a_client_without_a_cluster_certificate_is_rejected(node: Node, elsewhere: Path) -> None:
+    foreign = await asyncio.to_thread(CertificateAuthority, elsewhere)
     client, _ = await asyncio.to_thread(foreign.contexts, "b")
     client.verify_mode = ssl.CERT_NONE
     client.set_alpn_protocols([ALPN])
@@ -121,80 +122,80 @@ async def test_whoever_is_not_of_the_cluster_is_refused(node: Node, elsewhere: P
     bare.set_alpn_protocols([ALPN])
     for context in (client, bare):
         with suppress(ssl.SSLError, ConnectionError):
-            assert await speak(node, context, b"") == b""
-    assert not node.mail.there
+            assert await send_raw(node, context, b"") == b""
+    assert not node.receiver.peers
 
 
 @pytest.mark.parametrize(
     "data",
     [
-        (LONGEST + 1).to_bytes(4, "big"),
+        (MAX_MESSAGE_BYTES + 1).to_bytes(4, "big"),
         (3).to_bytes(4, "big") + b"abc",
         b"GET / HTTP/1.1\r\n\r\n" * 1000,
     ],
     ids=["too long", "no message", "another protocol"],
 )
-async def test_nonsense_ends_the_connection(authority: Authority, node: Node, data: bytes) -> None:
-    client, _ = await asyncio.to_thread(authority.contexts, "b")
+async def test_a_malformed_frame_closes_the_connection(ca: CertificateAuthority, node: Node, data: bytes) -> None:
+    client, _ = await asyncio.to_thread(ca.contexts, "b")
     client.set_alpn_protocols([ALPN])
     with suppress(ConnectionError):
-        assert await speak(node, client, data) == b""
-    assert not node.mail.messages
-    await until(lambda: not node.mail.there)
+        assert await send_raw(node, client, data) == b""
+    assert not node.receiver.messages
+    await until(lambda: not node.receiver.peers)
 
 
-async def test_the_log_says_once_why_a_certificate_is_not_accepted(
+async def test_a_rejected_certificate_is_logged_once(
     node: Node, elsewhere: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
-    other = await start(await asyncio.to_thread(Authority, elsewhere), "b")
-    node.transport.reach([Server("b", other.address)])
+    other = await start(await asyncio.to_thread(CertificateAuthority, elsewhere), "b")
+    node.transport.set_peers([Server("b", other.address)])
     await until(lambda: caplog.text.count("cannot be reached") == 2)
     assert caplog.text.count(f"node b at {other.address} is not accepted: certificate signature failure") == 1
     await other.transport.close()
 
 
-async def test_a_message_in_pieces(authority: Authority, node: Node) -> None:
-    client, _ = await asyncio.to_thread(authority.contexts, "b")
+async def test_a_fragmented_frame_is_reassembled(ca: CertificateAuthority, node: Node) -> None:
+    client, _ = await asyncio.to_thread(ca.contexts, "b")
     client.set_alpn_protocols([ALPN])
     _, writer = await asyncio.open_connection("127.0.0.1", node.port, ssl=client, server_hostname="a")
-    packed = encode(dict(HELLO))
+    packed = encode(MESSAGE)
     for byte in (len(packed).to_bytes(4, "big") + packed) * 2:
         writer.write(bytes([byte]))
         await writer.drain()
-    await until(lambda: node.mail.messages == [("b", HELLO)] * 2)
+    await until(lambda: node.receiver.messages == [("b", MESSAGE)] * 2)
     writer.close()
 
 
-def test_contexts_that_would_take_anybody_are_refused() -> None:
+def test_contexts_that_require_no_certificate_are_rejected() -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with pytest.raises(ValueError, match="must prove who they are"):
         TlsTransport(context, context)
 
 
 def test_a_certificate_names_one_node() -> None:
-    assert name_of({"subjectAltName": (("DNS", "node-1"), ("IP Address", "127.0.0.1"))}) == "node-1"
+    assert node_id_of({"subjectAltName": (("DNS", "node-1"), ("IP Address", "127.0.0.1"))}) == "node-1"
     for names in ((), (("DNS", "a"), ("DNS", "b"))):
         with pytest.raises(ValueError, match="one DNS name"):
-            name_of({"subjectAltName": names})
+            node_id_of({"subjectAltName": names})
 
 
-async def test_a_connection_that_is_made_when_the_time_is_up_is_not_taken_for_an_open_one(
-    authority: Authority, node: Node, monkeypatch: pytest.MonkeyPatch
+async def test_a_connection_that_completes_at_the_timeout_is_treated_as_closed(
+    ca: CertificateAuthority, node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    other, loop = await start(authority, "b"), asyncio.get_running_loop()
+    other, loop = await start(ca, "b"), asyncio.get_running_loop()
     create_connection = loop.create_connection
 
     async def too_late(*arguments: Any, **options: Any) -> None:
-        """What uvloop does then: it closes the connection, and does not tell the protocol."""
+        """Imitate uvloop, which closes the connection without notifying the protocol."""
         monkeypatch.undo()
         transport, _ = await create_connection(*arguments, **options)
-        assert node.mail.there == {"b"}
+        assert node.receiver.peers == {"b"}
         transport.set_protocol(asyncio.Protocol())
         transport.abort()
         raise TimeoutError
 
     monkeypatch.setattr(loop, "create_connection", too_late)
-    node.transport.reach([Server("b", other.address)])
-    await until(lambda: node.mail.changes == [True, False, True], 60)
+    node.transport.set_peers([Server("b", other.address)])
+    await until(lambda: node.receiver.changes == [True, False, True], 60)
     await other.transport.close()

@@ -1,0 +1,56 @@
+"""The I/O that the algorithm delegates to its caller: messages to send, and disk tasks to run on threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import field, replace
+from typing import Any
+
+from ....framework.records import dataclass
+from ..log.raft_log import RaftLog
+from ..transport.messages import AppendEntriesResponse, Message
+
+BackgroundRunner = Callable[[Callable[[], Any], Callable[[Any], None]], None]
+"""Runs a task on a thread, and passes its result to a callback at the start of a later cycle."""
+
+
+@dataclass(slots=True)
+class DiskTasks:
+    """The ways to run a function that blocks on the disk."""
+
+    run_in_background: BackgroundRunner
+    run_copy: BackgroundRunner
+    """Like ``run_in_background``, for slow operations on the whole state machine, which must not delay the others."""
+    blocking: list[Callable[[], object]] = field(default_factory=list)
+    """Tasks that must complete before the current cycle commits anything."""
+
+
+class Outbox:
+    """Holds messages back until the log is durable. Figure 2 requires a node to update its term, vote and log on stable
+    storage before it responds."""
+
+    def __init__(self, log: RaftLog, send: Callable[[str, Message], None]) -> None:
+        self.send_now = send
+        """Passes a message directly to the transport. Only for messages that do not depend on unsynced state."""
+        self.last_fsync_seconds = 0.0
+        self._log = log
+        self._held: list[tuple[str, Message]] = []
+
+    def __bool__(self) -> bool:
+        """Return whether any message is waiting for the disk."""
+        return bool(self._held)
+
+    def send_after_sync(self, peer: str, message: Message) -> None:
+        """Queue a message until everything in the log is durable."""
+        self._held.append((peer, message))
+
+    def release(self) -> None:
+        """Send the queued messages, now that the log is durable. Each AppendEntriesResponse gets the duration of the
+        fsync that it has waited for."""
+        self._log.must_sync_before_sending = False
+        held, self._held = self._held, []
+        for peer, message in held:
+            if isinstance(message, AppendEntriesResponse):
+                self.send_now(peer, replace(message, fsync_seconds=self.last_fsync_seconds))
+            else:
+                self.send_now(peer, message)

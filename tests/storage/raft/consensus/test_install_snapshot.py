@@ -1,0 +1,55 @@
+"""A follower's handling of InstallSnapshot (figure 13 of the Raft paper)."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+
+import msgpack
+from caveau.storage.raft.log import commands
+from caveau.storage.raft.transport.messages import InstallSnapshot, InstallSnapshotResponse, StaleTermResponse
+
+from .node import THREE_VOTERS, Node, entry
+
+DATA = msgpack.packb({"rows": {"key": b"value"}})
+FIRST_CHUNK = InstallSnapshot(2, 1, 9, 2, commands.encode_configuration(THREE_VOTERS), 1, len(DATA), 0, DATA[:5], b"")
+LAST_CHUNK = replace(FIRST_CHUNK, offset=5, data=DATA[5:], sha256=hashlib.sha256(DATA).digest())
+
+
+def next_offset(node, chunk):
+    """Deliver a chunk, and return the offset that the node requests next."""
+    node.step("b", chunk)
+    ((_, response),) = node.advance_time(0)
+    assert isinstance(response, InstallSnapshotResponse)
+    return response.next_offset
+
+
+def test_a_complete_snapshot_replaces_the_state_machine_and_the_log():
+    node = Node()
+    assert [next_offset(node, chunk) for chunk in (LAST_CHUNK, FIRST_CHUNK, FIRST_CHUNK)] == [0, 5, 5]
+    assert node.state_machine.rows == {}
+    assert next_offset(node, LAST_CHUNK) == len(DATA)
+    assert node.state_machine.rows == {"key": b"value"}
+    assert (node.raft.log.first_index, node.raft.log.last_applied, node.raft.replication.commit_index) == (9, 9, 9)
+
+
+def test_a_snapshot_with_a_wrong_hash_is_requested_again():
+    node = Node()
+    next_offset(node, FIRST_CHUNK)
+    assert next_offset(node, replace(LAST_CHUNK, sha256=bytes(32))) == 0
+    assert (node.state_machine.rows, node.raft.log.last_index) == ({}, 1)
+
+
+def test_a_follower_that_has_the_last_included_entry_keeps_its_log():
+    node = Node()
+    node.receive_append(*(entry(index, 2) for index in range(2, 12)), prev=1, prev_term=0, term=2)
+    node.run_cycle()
+    assert next_offset(node, FIRST_CHUNK) == len(DATA)
+    assert node.raft.log.last_index == 11
+
+
+def test_a_snapshot_from_an_earlier_term_is_rejected():
+    node = Node()
+    node.step("c", StaleTermResponse(3))
+    node.step("b", FIRST_CHUNK)
+    assert node.advance_time(0) == [("b", StaleTermResponse(3))]
