@@ -13,7 +13,7 @@ MODULES = (
     "caveau.framework.totp", "caveau.testing", "caveau.testing.plugin",
 )  # fmt: skip
 """The modules that docs/plugins.md and docs/testing.md name."""
-UNDOCUMENTED = {"tuples"}
+UNDOCUMENTED = {"tuples", "TYPE_CHECKING"}  # the latter is imported from typing, and only looks like our constant
 
 
 def parameters(value):
