@@ -1,4 +1,4 @@
-"""Signs a ``GetCallerIdentity`` request with AWS credentials. The server sends it to STS, to learn whose they are."""
+"""AWS IAM login: signs a ``GetCallerIdentity`` request, which the server forwards to STS to identify the caller."""
 
 from __future__ import annotations
 
@@ -21,15 +21,17 @@ _CREDENTIALS = {
 _MAIN = "us-east-1"
 
 
-def parameters(given: Mapping[str, str], now: float) -> dict[str, str]:
-    """Return the parameters of the login request. ``given``: those of the command. Raises ValueError."""
-    credentials = _credentials(given)
-    region = given.get("region") or _MAIN
+def parameters(options: Mapping[str, str], now: float) -> dict[str, str]:
+    """Build the login request body from the command's K=V ``options``. Raises ValueError if there are no
+    credentials.
+    """
+    credentials = _credentials(options)
+    region = options.get("region") or _MAIN
     host = sts_host(region)
     headers = {"host": host, "content-type": _FORM}
-    if value := given.get("header_value"):
+    if value := options.get("header_value"):
         headers["x-vault-aws-iam-server-id"] = value
-    sent = signed(
+    signed_headers = signed(
         credentials,
         region,
         now,
@@ -44,24 +46,26 @@ def parameters(given: Mapping[str, str], now: float) -> dict[str, str]:
         "iam_http_request_method": "POST",
         "iam_request_url": _encoded(f"https://{host}/".encode()),
         "iam_request_body": _encoded(_BODY),
-        "iam_request_headers": _encoded(json.dumps(sent).encode()),
+        "iam_request_headers": _encoded(json.dumps(signed_headers).encode()),
     }
-    return login | ({"role": given["role"]} if given.get("role") else {})
+    return login | ({"role": options["role"]} if options.get("role") else {})
 
 
-def _credentials(given: Mapping[str, str]) -> Credentials:
-    """Return the credentials in the command, in the environment, or in the files of Amazon's own tools. Raises
-    ValueError."""
+def _credentials(options: Mapping[str, str]) -> Credentials:
+    """Return the AWS credentials from ``options``, the environment or the shared AWS files, in that order.
+
+    Raises ValueError if there are none, or if the first source that has any is incomplete.
+    """
     in_environment = {name: os.environ.get(variable, "") for name, variable in _CREDENTIALS.items()}
-    for source in (given, in_environment):
+    for source in (options, in_environment):
         key, secret, session = (source.get(name, "") for name in _CREDENTIALS)
         if key and secret:
             return Credentials(key, secret, session)
         if key or secret or session:
             break
     else:
-        if found := files.credentials():
-            return found
+        if credentials := files.credentials():
+            return credentials
     raise ValueError(
         "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for those in"
         " ~/.aws/credentials"

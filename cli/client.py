@@ -1,4 +1,4 @@
-"""The HTTP client of the commands. It sends and receives secrets, and raises exceptions for errors."""
+"""The HTTP client that the commands use to call the Vault API."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
 class ClientError(Exception):
-    """A request failed. The message is complete."""
+    """A request failed. The message can be shown to the user as it is."""
 
 
 class APIError(ClientError):
-    """The server answered with an error: its ``status``, and the ``secret`` part of the answer if there is one."""
+    """An error response from the server, with its HTTP ``status`` and, in ``secret``, any data or warnings."""
 
     def __init__(self, message: str, status: int, secret: Secret | None = None) -> None:
         super().__init__(message)
@@ -45,9 +45,9 @@ class APIError(ClientError):
 
     @property
     def reason(self) -> str:
-        """What the server says about the error, on one line and without the request."""
-        listed = (line.strip() for line in str(self).splitlines())
-        errors = [line[2:] for line in listed if line.startswith("* ") and not line.endswith(" occurred:")]
+        """The server's error messages on one line, without the description of the request."""
+        lines = (line.strip() for line in str(self).splitlines())
+        errors = [line[2:] for line in lines if line.startswith("* ") and not line.endswith(" occurred:")]
         return "; ".join(errors) or str(self)
 
 
@@ -63,14 +63,14 @@ class Settings(NamedTuple):
     timeout: float = DEFAULT_TIMEOUT
     retries: int = 0
     show: str = ""  # "curl" or "policy": print the request instead of sending it
-    connections: Connections | None = None  # to use again for the next requests
+    connections: Connections | None = None  # connection pool for reuse across requests
 
     @classmethod
     def of(cls, flags: Flags) -> Settings:
         """Read the settings from the command's flags and the environment. Raises SetupError."""
         try:
-            given = flags.text("agent-address") or flags.text("address")
-            address = transport.parse_address(given or transport.DEFAULT_ADDRESS)
+            address_text = flags.text("agent-address") or flags.text("address")
+            address = transport.parse_address(address_text or transport.DEFAULT_ADDRESS)
             token = token_store.current()
         except (TransportError, token_store.TokenStoreError) as e:
             raise SetupError(f"failed to create client: {e}") from e
@@ -78,7 +78,7 @@ class Settings(NamedTuple):
         for name in headers:
             if name.lower().startswith("x-vault-"):
                 raise SetupError(f"failed to setup Headers[{name}]: names that start with X-Vault- are reserved")
-        extra = {
+        flag_headers = {
             "X-Vault-Wrap-TTL": durations.text(flags.number("wrap-ttl")) if flags.number("wrap-ttl") else "",
             "X-Vault-MFA": flags.texts("mfa"),
             "X-Vault-Policy-Override": "true" if flags.on("policy-override") else "",
@@ -93,7 +93,7 @@ class Settings(NamedTuple):
             ),
             token=token,
             namespace=f"{namespace}/" if namespace else "",
-            headers=headers | {name: value for name, value in extra.items() if value},
+            headers=headers | {name: value for name, value in flag_headers.items() if value},
             follow_redirects=not flags.on("disable-redirects"),
             timeout=_seconds("CLIENT_TIMEOUT", DEFAULT_TIMEOUT),
             retries=_count("MAX_RETRIES"),
@@ -109,32 +109,37 @@ class Client:
         self._sleep = sleep
 
     def with_(self, **changes: Any) -> Client:
+        """Return a copy of this client with the given settings replaced."""
         return Client(self.settings._replace(**changes), self._sleep)
 
     def request(
         self, method: str, path: str, *, body: Any = None, query: dict[str, Any] | None = None,
         headers: dict[str, str] | None = None, preflight: bool = False,
     ) -> Response:  # fmt: skip
-        """Send a request to ``/v1/path``. With ``body`` None, it has no body.
+        """Send a request to ``/v1/<path>`` and return the response. If ``body`` is None, no body is sent.
 
-        A ``preflight`` request is sent even if the command only prints its request. Raises ClientError (APIError if a
-        Vault server has answered with a status of 400 or higher), or Shown.
+        A ``preflight`` request is sent even in a dry run (``-output-curl-string``, ``-output-policy``); for other
+        requests, a dry run raises DryRunOutput. Raises ClientError on failure, or its subclass APIError if a Vault
+        server returns a status of 400 or higher.
         """
-        url, sent, content = self._prepared(method, path, body, query, headers or {}, preflight)
-        response = self._attempt(method, url, sent, content)
+        url, request_headers, content = self._prepared(method, path, body, query, headers or {}, preflight)
+        response = self._attempt(method, url, request_headers, content)
         if response.status >= 400:
             raise self._refusal(method, url, response)
         return response
 
     @contextmanager
     def lines(self, path: str, query: dict[str, Any]) -> Iterator[Iterator[bytes]]:
-        """GET an endless answer, and yield its lines as they arrive. Raises the same exceptions as ``request``."""
-        url, sent, _ = self._prepared("GET", path, None, query, {}, preflight=False)
+        """GET a streaming response and yield an iterator over its lines. Raises the same exceptions as ``request``."""
+        url, request_headers, _ = self._prepared("GET", path, None, query, {}, preflight=False)
         settings, parts = self.settings, urlsplit(url)
         target = f"{parts.path}?{parts.query}"
         try:
             proxy = proxy_for(settings.address)
-            with transport.stream(settings.address, settings.tls, "GET", target, sent, 0, proxy) as (response, lines):
+            with transport.stream(settings.address, settings.tls, "GET", target, request_headers, 0, proxy) as (
+                response,
+                lines,
+            ):
                 if response.status >= 400:
                     raise self._refusal("GET", url, response)
                 yield lines
@@ -143,15 +148,17 @@ class Client:
 
     def upload(self, path: str, content: IO[bytes]) -> None:
         """POST the content of a file. There is no timeout. Raises the same exceptions as ``request``."""
-        url, sent, _ = self._prepared("POST", path, None, None, {}, preflight=False)
-        sent["Content-Type"] = "application/gzip"
+        url, request_headers, _ = self._prepared("POST", path, None, None, {}, preflight=False)
+        request_headers["Content-Type"] = "application/gzip"
         if content.seekable():  # a pipe is sent in chunks
-            sent["Content-Length"] = str(content.seek(0, 2))
+            request_headers["Content-Length"] = str(content.seek(0, 2))
             content.seek(0)
         address, target = self.settings.address, urlsplit(url).path
         try:
             proxy = proxy_for(address)
-            response = transport.exchange(address, self.settings.tls, "POST", target, sent, content, 0, proxy)
+            response = transport.exchange(
+                address, self.settings.tls, "POST", target, request_headers, content, 0, proxy
+            )
         except TransportError as e:
             raise ClientError(f'Post "{url}": {e}') from e
         if response.status >= 300:
@@ -160,21 +167,24 @@ class Client:
     def _prepared(
         self, method: str, path: str, body: Any, query: dict[str, Any] | None, headers: Headers, preflight: bool
     ) -> tuple[str, dict[str, str | Sequence[str]], bytes | None]:
-        """The URL, headers and body of a request. Raises ClientError, or Shown if the request is only printed."""
+        """Build the URL, headers and body of a request.
+
+        Raises ClientError if the request is invalid. In a dry run, raises DryRunOutput unless ``preflight`` is set.
+        """
         settings = self.settings
         if not settings.token.isprintable():
             raise ClientError("configured Vault token contains non-printable characters and cannot be used")
         target = f"{settings.address.prefix}/v1{clean(path)}"
-        sent = {**self._headers(), **headers}
+        request_headers = {**self._headers(), **headers}
         if method in ("PUT", "POST") and clean(path) == "/sys/wrapping/wrap":
-            sent.setdefault("X-Vault-Wrap-TTL", "5m")  # without it, the server has nothing to do there
-        for name, value in sent.items():
+            request_headers.setdefault("X-Vault-Wrap-TTL", "5m")  # this endpoint requires a wrap TTL
+        for name, value in request_headers.items():
             if not (_HEADER_NAME.fullmatch(name) and "".join(value).isprintable()):
                 raise ClientError(f'invalid header "{name}"')
         try:
-            shown_url = f"{settings.address.text}{quote(target, safe='/$&+,:;=@')}"
+            url = f"{settings.address.text}{quote(target, safe='/$&+,:;=@')}"
             if query:
-                shown_url += "?" + urlencode(sorted(query.items()), doseq=True)
+                url += "?" + urlencode(sorted(query.items()), doseq=True)
             content = None if body is None else values.wire(body).encode()
         except UnicodeEncodeError:  # from bytes on the command line or standard input
             raise ClientError(f"the request {NO_TEXT}") from None
@@ -182,11 +192,12 @@ class Client:
             from . import dry_run
 
             if settings.show == "curl":
-                raise Shown(dry_run.curl(settings.address, settings.tls, method, shown_url, sent, content))
+                raise Shown(dry_run.curl(settings.address, settings.tls, method, url, request_headers, content))
             raise Shown(dry_run.policy(method, clean(path).lstrip("/"), query or {}))
-        return shown_url, sent, content
+        return url, request_headers, content
 
     def _headers(self) -> dict[str, str | Sequence[str]]:
+        """Return the headers that are sent with every request, including the token and the namespace."""
         settings = self.settings
         headers: dict[str, str | Sequence[str]] = {"X-Vault-Request": "true", **settings.headers}
         if settings.token:
@@ -196,15 +207,21 @@ class Client:
         return headers
 
     def _attempt(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
+        """Send a request, retrying with backoff after transport errors and after 412, 429 and 5xx (except 501).
+
+        Returns the last response, even if it is an error. Raises ClientError if the last attempt gets no response.
+        """
         for attempt in range(self.settings.retries + 1):
-            last = attempt == self.settings.retries
+            is_last = attempt == self.settings.retries
             try:
                 response = self._exchange(method, url, headers, content)
             except TransportError as e:
-                if last:
+                if is_last:
                     raise ClientError(f'{method.title()} "{url}": {e}') from e
             else:
-                if last or not (response.status in (412, 429) or (response.status >= 500 and response.status != 501)):
+                if is_last or not (
+                    response.status in (412, 429) or (response.status >= 500 and response.status != 501)
+                ):
                     return response
             self._sleep((attempt + 1) * random.uniform(1.0, 1.5))  # noqa: S311 - spread, not secrecy
         raise AssertionError("unreachable")
@@ -212,77 +229,83 @@ class Client:
     def _exchange(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
         """Send a request, and follow at most one redirect."""
         settings = self.settings
-        here, there = settings.address, url
+        address, current_url = settings.address, url
         for hop in range(2):
-            parts = urlsplit(there)
+            parts = urlsplit(current_url)
             target = parts.path + (f"?{parts.query}" if parts.query else "")
             idle = None if settings.connections is None else settings.connections.idle
             response = transport.exchange(
-                here, settings.tls, method, target, headers, content, settings.timeout, proxy_for(here), idle
+                address, settings.tls, method, target, headers, content, settings.timeout, proxy_for(address), idle
             )
             location = response.headers.get("location")
             if response.status not in (301, 302, 307, 308) or not location:
                 return response
-            there = urljoin(there, location)
+            current_url = urljoin(current_url, location)
             if not settings.follow_redirects:
-                raise TransportError(f"redirect to {there} refused (-disable-redirects)")
-            if here.scheme == "https" and not there.startswith("https:"):
+                raise TransportError(f"redirect to {current_url} refused (-disable-redirects)")
+            if address.scheme == "https" and not current_url.startswith("https:"):
                 raise TransportError("redirect would cause protocol downgrade")
-            if hop == 0 and here.scheme != "unix":
-                here = transport.parse_address(there)
+            if hop == 0 and address.scheme != "unix":
+                address = transport.parse_address(current_url)
         raise TransportError("the server redirects more than once")
 
     def _refusal(self, method: str, url: str, response: Response) -> ClientError:
+        """Convert an error response to an exception with a message in Vault's format, plus hints for common
+        mistakes.
+        """
         namespace = f"Namespace: {self.settings.namespace}\n" if self.settings.namespace else ""
-        head = f"Error making API request.\n\n{namespace}URL: {method} {url}\nCode: {response.status}. "
+        preamble = f"Error making API request.\n\n{namespace}URL: {method} {url}\nCode: {response.status}. "
         try:
-            answer = values.loads(response.body)
-            errors = answer["errors"] if isinstance(answer, dict) and "errors" in answer else None
+            body = values.loads(response.body)
+            errors = body["errors"] if isinstance(body, dict) and "errors" in body else None
         except ValueError:
-            answer, errors = None, None
-        if response.status == 404 and not self._is_of_api(answer):
-            # no APIError, which would mean that there is nothing at this path
+            body, errors = None, None
+        if response.status == 404 and not self._is_of_api(body):
+            # Not an APIError, because callers treat its 404 as "no value at this path".
             address = self.settings.address
             hint = f"There is no Vault server at {address.text}{address.prefix}"
             if address.prefix:
                 hint += f", but perhaps at {address.text}"
-            return ClientError(f"{head}{hint}. Check VAULT_ADDR.")
+            return ClientError(f"{preamble}{hint}. Check VAULT_ADDR.")
         if isinstance(errors, list):
-            listed = "\n".join(f"* {error}" for error in errors)
+            details = "\n".join(f"* {error}" for error in errors)
             if response.status == 403 and not self.settings.token and not _LOGIN.search(url):
-                listed += "\n\nYou are not logged in: run caveau login, or set VAULT_TOKEN."
-            if response.status == 404 and "unsupported path" in listed and _UNUSUAL.search(url):
-                listed = (
-                    listed.rstrip() + "\n\nMost names can only have the letters a to z, digits, dots, hyphens and _."
+                details += "\n\nYou are not logged in: run caveau login, or set VAULT_TOKEN."
+            if response.status == 404 and "unsupported path" in details and _UNUSUAL.search(url):
+                details = (
+                    details.rstrip() + "\n\nMost names can only have the letters a to z, digits, dots, hyphens and _."
                 )
-            return APIError(f"{head}Errors:\n\n{listed}", response.status, _useful(answer))
-        secret = _useful(answer)
+            return APIError(f"{preamble}Errors:\n\n{details}", response.status, _useful(body))
+        secret = _useful(body)
         if secret is not None:
-            return APIError(f"{head}Errors:\n\n", response.status, secret)
+            return APIError(f"{preamble}Errors:\n\n", response.status, secret)
         raw = response.body.decode(errors="replace")
-        return APIError(f"{head}Raw Message:\n\n{raw}", response.status)
+        return APIError(f"{preamble}Raw Message:\n\n{raw}", response.status)
 
-    def _is_of_api(self, answer: Any) -> bool:
-        """Whether a 404 with this body means that there is nothing at the requested path of the API. Other web servers
-        answer with 404 as well, and so do Vault servers if the address ends with ``/v1`` or another wrong path."""
-        address, usual = self.settings.address, _is_of_vault(answer)
-        if usual and not address.prefix:
+    def _is_of_api(self, body: Any) -> bool:
+        """Return whether a 404 with this body came from the Vault API, and so means that the path has no value.
+
+        Other web servers also return 404, and so does Vault if the address ends with ``/v1`` or another wrong prefix.
+        When in doubt, this requests ``sys/health`` to check the address.
+        """
+        address, looks_like_vault = self.settings.address, _is_of_vault(body)
+        if looks_like_vault and not address.prefix:
             return True
-        asking = self.with_(retries=0, connections=None)
+        probe_client = self.with_(retries=0, connections=None)
         try:
-            health = asking._attempt("GET", f"{address.text}{address.prefix}/v1/sys/health", {}, None)
-            found = values.loads(health.body)
+            health = probe_client._attempt("GET", f"{address.text}{address.prefix}/v1/sys/health", {}, None)
+            health_body = values.loads(health.body)
         except (ClientError, ValueError):
-            return usual
-        if isinstance(found, dict) and "initialized" in found:
+            return looks_like_vault
+        if isinstance(health_body, dict) and "initialized" in health_body:
             return True
-        # without a token, a Vault server answers with 403 for paths that it does not know
-        return usual and not (health.status in (403, 404) and _is_of_vault(found))
+        # Without a token, a Vault server returns 403 for unknown paths.
+        return looks_like_vault and not (health.status in (403, 404) and _is_of_vault(health_body))
 
     # -- methods for commands --------------------------------------------------------------------
 
     def json(self, method: str, path: str, **options: Any) -> Any:
-        """The decoded body of the answer; None if it is empty."""
+        """Send a request and return its decoded JSON body, or None if the body is empty."""
         response = self.request(method, path, **options)
         if not response.body.strip():
             return None
@@ -292,34 +315,39 @@ class Client:
             raise ClientError(f"the answer to {method} {path} is not JSON: {e}") from e
 
     def answer(self, method: str, path: str, **options: Any) -> dict[str, Any]:
-        """The content of an answer that must be a JSON object, without its envelope if it has one."""
-        found = self.json(method, path, **options)
-        if not isinstance(found, dict):
+        """Send a request and return the response's ``data``, or the whole JSON object if it has no data.
+
+        Raises ClientError if the response is not a JSON object, or is wrapped.
+        """
+        body = self.json(method, path, **options)
+        if not isinstance(body, dict):
             raise ClientError(f"the answer to {method} {path} is not from a Vault server")
-        inner = opened(found)
-        return inner if isinstance(inner, dict) and inner else found
+        data = opened(body)
+        return data if isinstance(data, dict) and data else body
 
     def entries(self, path: str) -> dict[str, dict[str, Any]]:
-        """The data of a secret whose fields are all objects, such as a list of mounts. Every server has it: a 404 is an
-        error."""
+        """GET a table whose values are all objects, such as the list of mounts. A 404 raises APIError."""
         data = opened(self.secret("GET", path))
         if not all(isinstance(entry, dict) for entry in data.values()):
             raise ClientError(f"the answer to GET {path} is not from a Vault server")
         return data
 
     def secret(self, method: str, path: str, **options: Any) -> Secret | None:
-        """The answer as a secret; None if it is empty. An answer without an envelope becomes the data of a secret."""
-        found = self.json(method, path, **options)
-        if found is None:
+        """Send a request and return the response envelope, or None if the body is empty.
+
+        A JSON object without an envelope is returned as the ``data`` of one.
+        """
+        body = self.json(method, path, **options)
+        if body is None:
             return None
-        if isinstance(found, dict) and found and not found.keys() & _ENVELOPE:
-            return {"data": found}
-        if not _is_secret(found):
+        if isinstance(body, dict) and body and not body.keys() & _ENVELOPE:
+            return {"data": body}
+        if not _is_secret(body):
             raise ClientError(f"the answer to {method} {path} is not from a Vault server")
-        return found
+        return body
 
     def read(self, path: str, query: dict[str, Any] | None = None, **options: Any) -> Secret | None:
-        """GET a secret; None if there is none. A 404 with data or warnings is returned as a secret."""
+        """GET a secret, or return None if it does not exist. A 404 with data or warnings is returned as a secret."""
         try:
             return self.secret("GET", path, query=query, **options)
         except APIError as e:
@@ -328,16 +356,19 @@ class Client:
             raise
 
     def read_strict(self, path: str) -> Secret | None:
-        """GET a secret even if the command only prints its request. A 404 is an error."""
+        """GET a secret, even in a dry run. Unlike ``read``, this raises APIError for a 404."""
         return self.secret("GET", path, preflight=True)
 
     def list(self, path: str, query: dict[str, Any] | None = None, scan: bool = False) -> Secret | None:
-        """LIST or SCAN, sent as a GET with a query parameter, because some proxies reject other methods."""
+        """List the keys under ``path`` (recursively with ``scan``), or return None if there are none.
+
+        The request is a GET with a query parameter, because some proxies reject the LIST and SCAN methods.
+        """
         secret = self.read(path, {**(query or {}), "scan" if scan else "list": "true"})
         data = (secret or {}).get("data") or {}
-        keys, known = data.get("keys") or [], data.get("key_info") or {}
+        keys, key_info = data.get("keys") or [], data.get("key_info") or {}
         if not (isinstance(keys, list) and all(isinstance(key, str) for key in keys)) or not (
-            isinstance(known, dict) and all(isinstance(entry, dict) for entry in known.values())
+            isinstance(key_info, dict) and all(isinstance(entry, dict) for entry in key_info.values())
         ):
             raise ClientError(f"the answer to LIST {path} is not from a Vault server")
         return secret
@@ -350,7 +381,7 @@ class Client:
         try:
             return self.write(path, data, "PATCH", headers={"Content-Type": "application/merge-patch+json"})
         except APIError as e:
-            e.secret = None  # such as the metadata of a deleted secret, which other clients do not show here either
+            e.secret = None  # e.g. the metadata of a deleted secret, which other clients omit here too
             raise
 
     def delete(self, path: str, query: dict[str, Any] | None = None) -> Secret | None:
@@ -358,8 +389,10 @@ class Client:
 
 
 def opened(secret: Secret | None) -> dict[str, Any]:
-    """The data of an answer, for a command that does not show the answer itself. Raises ClientError if it is wrapped:
-    the command would say that there is nothing."""
+    """Return the ``data`` of a response, or an empty dict.
+
+    Raises ClientError if the response is wrapped, because the command would otherwise report an empty result.
+    """
     if secret and secret.get("wrap_info"):
         raise ClientError("the answer is wrapped; use this command without -wrap-ttl and VAULT_WRAP_TTL")
     return (secret or {}).get("data") or {}
@@ -375,25 +408,29 @@ _ENVELOPE = frozenset(
 )
 
 
-def _is_secret(answer: Any) -> TypeGuard[Secret]:
-    kinds = {"data": dict, "auth": dict, "wrap_info": dict, "warnings": list}
-    return isinstance(answer, dict) and all(
-        answer.get(name) is None or isinstance(answer[name], kind) for name, kind in kinds.items()
+def _is_secret(body: Any) -> TypeGuard[Secret]:
+    """Return whether ``body`` is a JSON object whose envelope fields have the expected types."""
+    field_types = {"data": dict, "auth": dict, "wrap_info": dict, "warnings": list}
+    return isinstance(body, dict) and all(
+        body.get(name) is None or isinstance(body[name], field_type) for name, field_type in field_types.items()
     )
 
 
-def _is_of_vault(answer: Any) -> bool:
-    """Whether an error has the form that most errors of Vault servers have."""
-    errors = answer.get("errors") if isinstance(answer, dict) else None
-    return _useful(answer) is not None or (isinstance(errors, list) and all(isinstance(each, str) for each in errors))
+def _is_of_vault(body: Any) -> bool:
+    """Return whether ``body`` has the shape of a Vault error response."""
+    errors = body.get("errors") if isinstance(body, dict) else None
+    return _useful(body) is not None or (isinstance(errors, list) and all(isinstance(error, str) for error in errors))
 
 
-def _useful(answer: Any) -> Secret | None:
-    """The data and warnings in the answer of an error; None if there are none."""
-    return answer if _is_secret(answer) and (answer.get("data") or answer.get("warnings")) else None
+def _useful(body: Any) -> Secret | None:
+    """Return the body of an error response if it contains data or warnings, and otherwise None."""
+    return body if _is_secret(body) and (body.get("data") or body.get("warnings")) else None
 
 
 def _seconds(name: str, default: float) -> float:
+    """Return a duration from the environment in seconds, or ``default`` if it is unset. Raises SetupError if
+    invalid.
+    """
     text = environment.lookup(name)
     try:
         return durations.parse(text) / durations.SECOND if text else default
@@ -402,6 +439,7 @@ def _seconds(name: str, default: float) -> float:
 
 
 def _count(name: str) -> int:
+    """Return a non-negative integer from the environment, or 0 if it is unset. Raises SetupError if invalid."""
     text = environment.lookup(name)
     if text and not text.isdigit():
         raise SetupError(f'failed to read environment: could not parse "{environment.variable(name)}"')

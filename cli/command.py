@@ -19,15 +19,15 @@ class Arity(NamedTuple):
     high: int | None = 0
     expected: str = ""  # the number in error messages, if not "1" or "0-1"
 
-    def problem(self, got: int) -> str | None:
-        """The error message for ``got`` arguments, or None."""
+    def problem(self, count: int) -> str | None:
+        """Return an error message if ``count`` is not an allowed number of arguments, and otherwise None."""
         expected = self.expected or (str(self.low) if self.low == self.high else f"{self.low}-{self.high}")
         if self.high is None:
             expected = self.expected or str(self.low)
-        if got < self.low:
-            return f"Not enough arguments (expected {expected}, got {got})"
-        if self.high is not None and got > self.high:
-            return f"Too many arguments (expected {expected}, got {got})"
+        if count < self.low:
+            return f"Not enough arguments (expected {expected}, got {count})"
+        if self.high is not None and count > self.high:
+            return f"Too many arguments (expected {expected}, got {count})"
         return None
 
 
@@ -53,8 +53,8 @@ class Command(NamedTuple):
     field: bool = False
     raw: bool = False
     verbatim: bool = False  # arguments are passed on unparsed
-    passes_on: bool = False  # those after the first are for another program
-    children: tuple[Command, ...] = ()  # subcommands, for a command that also does something itself
+    passes_on: bool = False  # arguments after the first are passed to another command
+    children: tuple[Command, ...] = ()  # subcommands of a command that also has its own handler
 
 
 class Group(NamedTuple):
@@ -77,14 +77,14 @@ class Lazy(NamedTuple):
 
     def load(self) -> Command | Group:
         module, _, attribute = self.target.partition(":")
-        found = getattr(import_module(module, __package__), attribute)
-        if not isinstance(found, Command | Group):
+        command = getattr(import_module(module, __package__), attribute)
+        if not isinstance(command, Command | Group):
             raise TypeError(f"{self.target} is not a command")
-        return found
+        return command
 
 
 def find(root: Group, argv: list[str]) -> tuple[Command | Group, list[str], list[str]]:
-    """Follow ``argv`` down the tree. Returns the deepest command, its words, and the remaining arguments."""
+    """Find the command that ``argv`` names. Returns the command, the words of its name, and the remaining arguments."""
     node: Command | Group = root
     words: list[str] = []
     rest = list(argv)

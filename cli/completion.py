@@ -1,7 +1,7 @@
-"""Completes commands and flags for a shell in which ``complete -C caveau caveau`` was run.
+"""Shell completion of commands and flags, for use with ``complete -C caveau caveau``.
 
-The shell then calls ``caveau`` with the line in ``COMP_LINE`` and the position of the cursor in ``COMP_POINT``.
-``caveau -autocomplete-install`` adds that command to the files with which shells start.
+The shell calls ``caveau`` with the line in ``COMP_LINE`` and the cursor position in ``COMP_POINT``. ``caveau
+-autocomplete-install`` adds the ``complete`` command to the shell startup files.
 """
 
 from __future__ import annotations
@@ -18,14 +18,19 @@ from .tree import ROOT
 
 
 def completions(line: str, cursor: int) -> list[str]:
-    """What the word before the cursor can be. Nothing for arguments, for which the shell may offer files."""
-    *words, begun = line[:cursor].split(" ")
+    """Return the commands or flags that complete the word before the cursor.
+
+    Positional arguments have no completions, so that the shell can offer file names.
+    """
+    *words, prefix = line[:cursor].split(" ")
     node, _, rest = find(ROOT, [word for word in words[1:] if word])
-    if begun.startswith("-"):
-        found = [f"-{flag.name}" for flag in declared(node) if not flag.hidden] if isinstance(node, Command) else []
+    if prefix.startswith("-"):
+        candidates = (
+            [f"-{flag.name}" for flag in declared(node) if not flag.hidden] if isinstance(node, Command) else []
+        )
     else:
-        found = [] if rest else [child.name for child in node.children]
-    return sorted(name for name in found if name.startswith(begun))
+        candidates = [] if rest else [child.name for child in node.children]
+    return sorted(name for name in candidates if name.startswith(prefix))
 
 
 _FISH = """function __complete_{name}
@@ -38,25 +43,25 @@ complete -f -c {name} -a "(__complete_{name})"
 
 
 def install(*, remove: bool = False) -> list[Path]:
-    """Let the user's shells complete this program's commands, or no longer. Returns the files that were changed.
+    """Install completion for bash, zsh and fish, or uninstall it with ``remove``. Returns the changed files.
 
-    Raises OSError.
+    Raises OSError if a file cannot be read or written.
     """
     home = Path.home()
-    called = Path(sys.argv[0])
-    program, name = shlex.quote(shutil.which(sys.argv[0]) or str(called.absolute())), called.name
-    command = f"complete -o default -C {program} {name}"
+    invoked_as = Path(sys.argv[0])
+    executable, name = shlex.quote(shutil.which(sys.argv[0]) or str(invoked_as.absolute())), invoked_as.name
+    command = f"complete -o default -C {executable} {name}"
     changed = []
     for file, lines in (
         (_bash_file(home), [command]),
         (home / ".zshrc", ["autoload -U +X bashcompinit && bashcompinit", command]),
     ):
-        used = file.exists() or os.environ.get("SHELL", "").endswith(("/bash", "/zsh")[file.name == ".zshrc"])
-        if used and _change(file, lines, remove=remove):
+        is_used = file.exists() or os.environ.get("SHELL", "").endswith(("/bash", "/zsh")[file.name == ".zshrc"])
+        if is_used and _change(file, lines, remove=remove):
             changed.append(file)
     fish = home / ".config" / "fish"
     if fish.is_dir():
-        file, text = fish / "completions" / f"{name}.fish", _FISH.format(name=name, program=program)
+        file, text = fish / "completions" / f"{name}.fish", _FISH.format(name=name, program=executable)
         if remove and file.exists():
             file.unlink()
             changed.append(file)
@@ -68,21 +73,21 @@ def install(*, remove: bool = False) -> list[Path]:
 
 
 def _bash_file(home: Path) -> Path:
-    """The file with which the user's bash starts."""
+    """Return the first bash startup file that exists, or ``~/.bashrc`` if none does."""
     names = (".bashrc", ".bash_profile", ".bash_login", ".profile")
     return next((home / name for name in names if (home / name).exists()), home / ".bashrc")
 
 
 def _change(file: Path, lines: list[str], *, remove: bool) -> bool:
-    """Add what is missing of ``lines`` to ``file``, or remove the last of them. Returns whether anything changed."""
+    """Append the missing ``lines`` to ``file`` or, with ``remove``, delete the last one. Return whether it changed."""
     raw = file.read_text(errors="surrogateescape")
-    present = raw.splitlines()
+    existing = raw.splitlines()
     if remove:
-        if lines[-1] not in present:
+        if lines[-1] not in existing:
             return False
         text = "".join(line for line in raw.splitlines(keepends=True) if line.rstrip("\r\n") != lines[-1])
     else:
-        missing = [line for line in lines if line not in present]
+        missing = [line for line in lines if line not in existing]
         if not missing:
             return False
         text = raw + "\n" * bool(raw and not raw.endswith("\n")) + "".join(f"{line}\n" for line in missing)

@@ -1,4 +1,4 @@
-"""Connections that stay open, for commands that send many requests."""
+"""A keep-alive connection pool for commands that send many requests."""
 
 from __future__ import annotations
 
@@ -11,16 +11,18 @@ Idle = dict[Address, HTTPConnection]
 
 
 class Connections(threading.local):
-    """Each thread has its own. ``idle`` has those that wait for the next request, and ``of_all`` those of all threads:
-    give it an empty list."""
+    """A thread-local pool of idle connections, one per address.
 
-    def __init__(self, of_all: list[Idle]) -> None:
+    Pass an empty list as ``all_pools``. It collects the ``idle`` dict of every thread so that ``close`` can reach them.
+    """
+
+    def __init__(self, all_pools: list[Idle]) -> None:
         self.idle: Idle = {}
-        self._of_all = of_all
-        of_all.append(self.idle)
+        self._of_all = all_pools
+        all_pools.append(self.idle)
 
     def close(self) -> None:
-        """Close them in all threads, which must have ended their requests."""
+        """Close the idle connections of all threads. No request may be in flight."""
         for idle in self._of_all:
             while idle:
                 idle.popitem()[1].close()

@@ -1,5 +1,4 @@
-"""Reads the secrets that a dev server has from the start. This is a separate module because importing YAML takes
-long."""
+"""Loads the initial secrets of a dev server. This is a separate module because YAML is slow to import."""
 
 from __future__ import annotations
 
@@ -16,21 +15,21 @@ from .errors import CommandError
 
 
 def read(path: str) -> Mapping[str, Mapping[str, Any]]:
-    """Secrets by their paths, from a JSON or YAML file. Raises CommandError."""
+    """Load secrets by path from a JSON or YAML file. Raises CommandError if the file is unreadable or invalid."""
     text = files.text(path)
     try:
         if text.lstrip().startswith("{"):
-            found: Any = json.loads(text)
+            secrets: Any = json.loads(text)
         else:
             yamltext.check(text)
-            found = Loader(text).get_single_data()
-        json.dumps(found)
+            secrets = Loader(text).get_single_data()
+        json.dumps(secrets)
     except (ValueError, yaml.YAMLError, RecursionError) as error:
         raise CommandError(f"{path} is neither JSON nor YAML: {error}", 1) from None
     except TypeError as error:  # such as !!binary
         raise CommandError(f"{path} has a value that a secret cannot have: {error}", 1) from None
-    if not isinstance(found, dict) or not all(isinstance(data, dict) for data in found.values()):
+    if not isinstance(secrets, dict) or not all(isinstance(data, dict) for data in secrets.values()):
         raise CommandError(f"{path} must contain paths, and the fields of a secret for each of them", 1)
-    if short := [name for name in found if "/" not in name.strip("/")]:
-        raise CommandError(f"{path}: {short[0]} is not the path of a secret, such as secret/shop/db", 1)
-    return found
+    if invalid_paths := [name for name in secrets if "/" not in name.strip("/")]:
+        raise CommandError(f"{path}: {invalid_paths[0]} is not the path of a secret, such as secret/shop/db", 1)
+    return secrets

@@ -24,11 +24,11 @@ _CAPABILITIES = {
 
 
 def curl(address: Address, tls: TLS, method: str, url: str, headers: Headers, content: bytes | None) -> str:
-    """The request as a curl command. The token is not in the text: the command reads it when it runs.
+    """Format a request as a curl command. The token is not included: the command fetches it when it runs.
 
-    Where this program is called ``vault``, there may be no ``caveau`` on the path.
+    If this binary was invoked as ``vault``, the command uses that name, because ``caveau`` may not be on the PATH.
     """
-    program = "vault" if Path(sys.argv[0]).name == "vault" else "caveau"
+    binary = "vault" if Path(sys.argv[0]).name == "vault" else "caveau"
     words = ["curl"]
     if method != "GET":
         words.append(f"-X {method}")
@@ -42,10 +42,10 @@ def curl(address: Address, tls: TLS, method: str, url: str, headers: Headers, co
     if address.scheme == "unix":
         words.append(f"--unix-socket {_quote(address.host)}")
     for name in sorted(headers, key=lambda name: (name != "X-Vault-Request", name)):
-        given = headers[name]
-        for value in (given,) if isinstance(given, str) else given:
-            shown = f"$({program} print token)" if name == "X-Vault-Token" else _escape(value)
-            words.append(f'-H "{name}: {shown}"')
+        header = headers[name]
+        for value in (header,) if isinstance(header, str) else header:
+            rendered = f"$({binary} print token)" if name == "X-Vault-Token" else _escape(value)
+            words.append(f'-H "{name}: {rendered}"')
     if content is not None:
         words.append(f"-d {_quote(content.decode())}")
     words.append(f'"{_escape(url)}"')
@@ -53,7 +53,7 @@ def curl(address: Address, tls: TLS, method: str, url: str, headers: Headers, co
 
 
 def policy(method: str, path: str, query: dict[str, Any]) -> str:
-    """A policy stanza that allows the request."""
+    """Return an ACL policy stanza that allows the request."""
     verb = "LIST" if "list" in query else "SCAN" if "scan" in query else method
     needed = _CAPABILITIES[verb] + (["sudo"] if _SUDO.fullmatch(path) else [])
     names = ", ".join(f'"{name}"' for name in needed)
@@ -61,8 +61,10 @@ def policy(method: str, path: str, query: dict[str, Any]) -> str:
 
 
 def _quote(text: str) -> str:
+    """Quote ``text`` for the shell, in single quotes."""
     return "'" + text.replace("'", "'\"'\"'") + "'"
 
 
 def _escape(text: str) -> str:
+    """Escape ``text`` for use inside double quotes in the shell."""
     return re.sub(r'(["\\$`])', r"\\\1", text)

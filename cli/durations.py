@@ -9,12 +9,12 @@ MINUTE, HOUR = 60 * SECOND, 3600 * SECOND
 
 _UNITS = {"ns": NANOSECOND, "us": MICROSECOND, "µs": MICROSECOND, "μs": MICROSECOND,
           "ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": HOUR, "d": 24 * HOUR}  # fmt: skip
-_LONGEST = 100  # characters
+_LONGEST = 100  # in characters
 _PART = re.compile(r"([0-9]+)(?:\.([0-9]*))?(ns|us|µs|μs|ms|s|m|h|d)")
 
 
 def parse(text: str) -> int:
-    """Convert ``text`` to nanoseconds. A plain number means seconds. Raises ValueError."""
+    """Parse a duration into nanoseconds. A plain number means seconds. Raises ValueError if it is invalid."""
     if len(text) > _LONGEST:
         raise ValueError(f'time: invalid duration "{text[:_LONGEST]}..."')
     sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
@@ -58,6 +58,7 @@ def human(seconds: int) -> str:
 
 
 def _decimal(amount: int, unit: int) -> str:
+    """Format ``amount / unit`` as a decimal number without trailing zeros."""
     whole, fraction = divmod(amount, unit)
     if not fraction:
         return str(whole)

@@ -1,4 +1,4 @@
-"""Output of a secret (the envelope of most answers): as table rows, as a single field, or as JSON."""
+"""Formats Vault's response envelope (a "secret") as table rows, as a single field, or for JSON output."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ _WRAP_KEYS = ("token", "accessor", "ttl", "creation_time", "creation_path", "wra
 
 
 def machine(secret: Secret) -> dict[str, Any]:
-    """The secret for JSON and YAML, with the original's keys in its order. Other fields of the answer are omitted."""
-    shown: dict[str, Any] = {
+    """Return the response for JSON or YAML output, with only the keys that the Vault CLI prints, in its order."""
+    output: dict[str, Any] = {
         "request_id": secret.get("request_id") or "",
         "lease_id": secret.get("lease_id") or "",
         "lease_duration": secret.get("lease_duration") or 0,
@@ -29,27 +29,27 @@ def machine(secret: Secret) -> dict[str, Any]:
         "warnings": secret.get("warnings"),
     }
     if auth := secret.get("auth"):
-        shown["auth"] = {key: values.ordered(auth.get(key, _AUTH_EMPTY.get(key))) for key in _AUTH_KEYS}
+        output["auth"] = {key: values.ordered(auth.get(key, _AUTH_EMPTY.get(key))) for key in _AUTH_KEYS}
     if wrap := secret.get("wrap_info"):
-        shown["wrap_info"] = {key: wrap.get(key, 0 if key == "ttl" else "") for key in _WRAP_KEYS}
+        output["wrap_info"] = {key: wrap.get(key, 0 if key == "ttl" else "") for key in _WRAP_KEYS}
     if kind := secret.get("mount_type"):
-        shown["mount_type"] = kind
-    return shown
+        output["mount_type"] = kind
+    return output
 
 
 def rows(secret: Secret) -> list[Row]:
-    """The rows of the Key/Value table."""
+    """Return the rows of the Key/Value table for a response: its lease, auth, wrapping information and data."""
     lease = secret.get("lease_duration") or 0
-    found: list[Row] = []
+    table: list[Row] = []
     if secret.get("lease_id"):
-        found += [("lease_id", secret["lease_id"]), ("lease_duration", durations.human(lease)),
+        table += [("lease_id", secret["lease_id"]), ("lease_duration", durations.human(lease)),
                   ("lease_renewable", values.text(bool(secret.get("renewable"))))]  # fmt: skip
     elif lease:
-        found.append(("refresh_interval", durations.human(lease)))
+        table.append(("refresh_interval", durations.human(lease)))
     if auth := secret.get("auth"):
-        found += _mfa_rows(auth["mfa_requirement"]) if auth.get("mfa_requirement") else _auth_rows(auth)
+        table += _mfa_rows(auth["mfa_requirement"]) if auth.get("mfa_requirement") else _auth_rows(auth)
     if wrap := secret.get("wrap_info"):
-        found += [
+        table += [
             ("wrapping_token:", wrap.get("token", "")),
             ("wrapping_accessor:", wrap.get("accessor", "")),
             ("wrapping_token_ttl:", durations.human(wrap.get("ttl") or 0)),
@@ -57,17 +57,17 @@ def rows(secret: Secret) -> list[Row]:
             ("wrapping_token_creation_path:", wrap.get("creation_path", "")),
         ]
         if wrap.get("wrapped_accessor"):
-            found.append(("wrapped_accessor:", wrap["wrapped_accessor"]))
-    return found + data_rows(secret.get("data") or {})
+            table.append(("wrapped_accessor:", wrap["wrapped_accessor"]))
+    return table + data_rows(secret.get("data") or {})
 
 
 def data_rows(data: dict[str, Any]) -> list[Row]:
-    """The rows for a map. Integers with names such as ``ttl`` are shown as durations."""
+    """Return sorted Key/Value rows for a map. Integers with names such as ``ttl`` are formatted as durations."""
     return [(key, _cell(key, data[key])) for key in sorted(data)]
 
 
 def field(secret: Secret, name: str) -> Any:
-    """The value for ``-field=name``; None if the secret does not have this field."""
+    """Return the value for ``-field=name``, or None if the response has no such field."""
     auth, wrap = secret.get("auth"), secret.get("wrap_info")
     data = secret.get("data")
     if auth:
@@ -94,7 +94,7 @@ def field(secret: Secret, name: str) -> Any:
 
 def _auth_rows(auth: dict[str, Any]) -> list[Row]:
     duration = auth.get("lease_duration") or 0
-    found = [
+    table = [
         ("token", auth.get("client_token") or ""),
         ("token_accessor", auth.get("accessor") or ""),
         ("token_duration", durations.human(duration) if duration else "∞"),
@@ -104,23 +104,24 @@ def _auth_rows(auth: dict[str, Any]) -> list[Row]:
         ("policies", values.quoted(auth.get("policies"))),
     ]
     metadata = auth.get("metadata") or {}
-    return found + [(f"token_meta_{key}", values.text(metadata[key])) for key in sorted(metadata)]
+    return table + [(f"token_meta_{key}", values.text(metadata[key])) for key in sorted(metadata)]
 
 
 def _mfa_rows(requirement: dict[str, Any]) -> list[Row]:
-    found = [("mfa_request_id", requirement.get("mfa_request_id", ""))]
+    table = [("mfa_request_id", requirement.get("mfa_request_id", ""))]
     for name, constraint in sorted((requirement.get("mfa_constraints") or {}).items()):
         for method in constraint.get("any") or ():
             prefix = f"mfa_constraint_{name}_{method.get('type', '')}"
-            found += [
+            table += [
                 (f"{prefix}_id", method.get("id", "")),
                 (f"{prefix}_uses_passcode", values.text(bool(method.get("uses_passcode")))),
                 (f"{prefix}_name", method.get("name", "")),
             ]
-    return found
+    return table
 
 
 def _cell(key: str, value: Any) -> str:
+    """Format a value for a table, as a duration if it is an integer whose key names one."""
     if isinstance(value, int) and not isinstance(value, bool) and _DURATION.fullmatch(key):
         return durations.human(value)
     return values.text(value)
@@ -128,9 +129,9 @@ def _cell(key: str, value: Any) -> str:
 
 def _moment(text: str) -> str:
     """Format an RFC 3339 time as Go prints a ``time.Time``."""
-    found = re.fullmatch(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d(?:\.\d+)?)(Z|[+-]\d\d:\d\d)", text)
-    if not found:
+    match = re.fullmatch(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d(?:\.\d+)?)(Z|[+-]\d\d:\d\d)", text)
+    if not match:
         return text
-    day, clock, zone = found.groups()
+    day, clock, zone = match.groups()
     offset = zone.replace(":", "")
     return f"{day} {clock} " + ("+0000 UTC" if zone == "Z" else f"{offset} {offset}")

@@ -8,14 +8,14 @@ PREFIXES = ("BAO_", "VAULT_")
 
 
 def variable(name: str) -> str | None:
-    """The name of the environment variable that is set for ``name`` (``"ADDR"``), or None."""
+    """Return ``BAO_<name>`` or ``VAULT_<name>``, whichever is set and not empty first, or None."""
     return next((prefix + name for prefix in PREFIXES if os.environ.get(prefix + name)), None)
 
 
 def lookup(name: str) -> str:
-    """The value for ``name`` (``"ADDR"``); ``""`` if it is unset or empty."""
-    found = variable(name)
-    return os.environ[found] if found else ""
+    """Return the value of ``BAO_<name>`` or ``VAULT_<name>``, or "" if both are unset or empty."""
+    full_name = variable(name)
+    return os.environ[full_name] if full_name else ""
 
 
 def parse_bool(text: str) -> bool:

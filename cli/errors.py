@@ -16,4 +16,4 @@ class SetupError(Exception):
 
 
 class Shown(Exception):
-    """The request was not sent. The message is the text to print instead."""
+    """Raised instead of sending a request in a dry run. The message is the curl command or policy to print."""

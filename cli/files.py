@@ -21,13 +21,15 @@ class Unreadable(CommandError):
 
 
 def reading(path: str) -> AbstractContextManager[IO[bytes]]:
-    """Open the file. Raises OSError."""
+    """Open a file for binary reading, or standard input for ``-``. Raises OSError if it cannot be opened."""
     return nullcontext(sys.stdin.buffer) if path == "-" else open(path, "rb")
 
 
 def text(path: str) -> str:
-    """Read text that a person wrote: UTF-8, or UTF-16 with a byte order mark, as on Windows. The result has no byte
-    order mark, and Unix line ends. Raises Unreadable."""
+    """Read a text file in UTF-8, or in UTF-16 with a byte order mark, as written on Windows.
+
+    The byte order mark is removed and line endings are normalized. Raises Unreadable on failure.
+    """
     try:
         return decoded(content(path))
     except UnicodeDecodeError:
@@ -35,8 +37,10 @@ def text(path: str) -> str:
 
 
 def exact(path: str) -> str:
-    """Read text without any changes, even to a byte order mark in UTF-8. UTF-16 is decoded like in ``text``. Raises
-    Unreadable."""
+    """Read a text file without changing its line endings or a UTF-8 byte order mark.
+
+    UTF-16 is decoded as in ``read_text``. Raises Unreadable on failure.
+    """
     raw = content(path)
     try:
         return raw.decode("utf-16" if raw.startswith(_UTF16) else "utf-8")
@@ -53,18 +57,18 @@ def content(path: str) -> bytes:
         raise Unreadable(f"open {path}: {(e.strerror or str(e)).lower()}") from e
 
 
-def argument(given: str) -> str:
-    """A key or token from an argument, or from standard input for ``-``. Raises Unreadable."""
-    return (text("-") if given == "-" else given).strip()
+def argument(value: str) -> str:
+    """Return a key or token argument, stripped. For ``-``, read it from standard input, which may raise Unreadable."""
+    return (text("-") if value == "-" else value).strip()
 
 
 def decoded(raw: bytes) -> str:
-    """Decode the content of a file like ``text``. Raises UnicodeDecodeError.
+    """Decode the contents of a file as ``read_text`` does. Raises UnicodeDecodeError if they are not text.
 
-    ``framework.files`` has a similar function, but loading that package would make short commands half as long again.
+    ``framework.files`` has a similar function, but importing that package would make short commands 50% slower.
     """
-    written = raw.decode("utf-16" if raw.startswith(_UTF16) else "utf-8-sig")
-    return written.replace("\r\n", "\n").replace("\r", "\n")
+    contents = raw.decode("utf-16" if raw.startswith(_UTF16) else "utf-8-sig")
+    return contents.replace("\r\n", "\n").replace("\r", "\n")
 
 
 def _no_text(path: str) -> Unreadable:

@@ -39,10 +39,13 @@ class Flag(NamedTuple):
         return {"bool": "", "strings": "string"}.get(self.type, self.type)
 
     def unset(self) -> Value:
-        """The value if the flag is not on the command line."""
+        """Return the value for a flag that is not on the command line: from the environment, or else the default.
+
+        Raises UsageError if the environment variable is invalid.
+        """
         if self.env and (text := environment.lookup(self.env)):
             try:
-                return [each.strip() for each in text.split(",")] if self.type == "strings" else self.parse(text, None)
+                return [item.strip() for item in text.split(",")] if self.type == "strings" else self.parse(text, None)
             except ValueError as e:
                 raise UsageError(f"failed to read environment: {environment.variable(self.env)}: {e}") from e
         if self.default is not None:
@@ -52,8 +55,10 @@ class Flag(NamedTuple):
             return []
         return {} if self.type == "key=value" else empty.get(self.type)
 
-    def parse(self, text: str, before: Value) -> Value:
-        """Parse ``text``, and add it to the values of earlier uses. Raises ValueError."""
+    def parse(self, text: str, previous: Value) -> Value:
+        """Parse ``text`` as this flag's type. A repeatable flag adds it to ``previous``. Raises ValueError if
+        invalid.
+        """
         match self.type:
             case "bool" | "*bool":
                 return environment.parse_bool(text)
@@ -62,12 +67,12 @@ class Flag(NamedTuple):
             case "duration":
                 return durations.parse("-1s" if text == "system" else text)  # resets a TTL to the server's default
             case "strings":
-                return [*(before if isinstance(before, list) else []), text.strip()]
+                return [*(previous if isinstance(previous, list) else []), text.strip()]
             case "key=value":
                 key, sign, value = text.partition("=")
                 if not sign:
                     raise ValueError(f'missing = in KV pair: "{text}"')
-                return {**(before if isinstance(before, dict) else {}), key: value}
+                return {**(previous if isinstance(previous, dict) else {}), key: value}
             case _:
                 return text
 
@@ -75,35 +80,40 @@ class Flag(NamedTuple):
 class Flags:
     """The values of a command's flags."""
 
-    def __init__(self, values: dict[str, Value], given: frozenset[str]) -> None:
+    def __init__(self, values: dict[str, Value], set_names: frozenset[str]) -> None:
         self._values = values
-        self._given = given
+        self._given = set_names
 
     def given(self, name: str) -> bool:
-        """Whether the flag is on the command line. A number must also have a value."""
+        """Return whether the flag was set on the command line. A numeric flag with an empty value counts as unset."""
         return name in self._given
 
     def text(self, name: str) -> str:
+        """Return the value of a string flag, or "" if it has none."""
         value = self._values.get(name, "")
         return value if isinstance(value, str) else ""
 
     def on(self, name: str) -> bool:
+        """Return whether a boolean flag is true."""
         return self._values.get(name) is True
 
     def maybe(self, name: str) -> bool | None:
-        """The value of a ``*bool``; None if it is unset."""
+        """Return the value of a ``*bool`` flag, or None if it is unset."""
         value = self._values.get(name)
         return value if isinstance(value, bool) else None
 
     def number(self, name: str) -> int:
+        """Return the value of an integer or duration flag (in nanoseconds), or 0 if it has none."""
         value = self._values.get(name, 0)
         return value if isinstance(value, int) else 0
 
     def texts(self, name: str) -> list[str]:
+        """Return the values of a repeatable string flag."""
         value = self._values.get(name)
         return value if isinstance(value, list) else []
 
     def pairs(self, name: str) -> dict[str, str]:
+        """Return the values of a repeatable ``key=value`` flag."""
         value = self._values.get(name)
         return value if isinstance(value, dict) else {}
 
@@ -115,8 +125,8 @@ def parse(declared: tuple[Flag, ...], argv: list[str]) -> tuple[Flags, list[str]
     ignored. Returns the values of all declared flags, and the remaining arguments. Raises UsageError.
     """
     by_name = {name: flag for flag in declared for name in (flag.name, *flag.aliases)}
-    found: dict[str, Value] = {}
-    given: set[str] = set()
+    parsed: dict[str, Value] = {}
+    set_names: set[str] = set()
     rest = list(argv)
     while rest and len(rest[0]) > 1 and rest[0].startswith("-"):
         argument = rest.pop(0)
@@ -128,31 +138,31 @@ def parse(declared: tuple[Flag, ...], argv: list[str]) -> tuple[Flags, list[str]
         flag = by_name.get(name)
         if flag is None:
             raise UsageError(f"flag provided but not defined: -{name}")
-        boolean = flag.type in ("bool", "*bool")
+        is_boolean = flag.type in ("bool", "*bool")
         if not has_value:
-            if boolean:
+            if is_boolean:
                 text = "true"
             elif rest:
                 text = rest.pop(0)
             else:
                 raise UsageError(f"flag needs an argument: -{name}")
-        number = flag.type in ("int", "uint", "duration")
-        if not text and flag.env and not boolean and flag.env != "NAMESPACE":  # an empty namespace is the root
+        is_numeric = flag.type in ("int", "uint", "duration")
+        if not text and flag.env and not is_boolean and flag.env != "NAMESPACE":  # an empty namespace is the root
             continue
-        if text or not number:
-            given.add(flag.name)
+        if text or not is_numeric:
+            set_names.add(flag.name)
         try:
-            found[flag.name] = flag.parse(text, found.get(flag.name)) if text or not number else 0
+            parsed[flag.name] = flag.parse(text, parsed.get(flag.name)) if text or not is_numeric else 0
         except ValueError as e:
-            if boolean:
+            if is_boolean:
                 raise UsageError(f'invalid boolean value "{text}" for -{name}: {e}') from e
             raise UsageError(f'invalid value "{text}" for flag -{name}: {e}') from e
-    values = {flag.name: found[flag.name] if flag.name in found else flag.unset() for flag in declared}
-    return Flags(values, frozenset(given)), rest
+    values = {flag.name: parsed[flag.name] if flag.name in parsed else flag.unset() for flag in declared}
+    return Flags(values, frozenset(set_names)), rest
 
 
 def trailing(arguments: list[str]) -> list[str]:
-    """Arguments that look like flags, but follow a positional argument and are therefore not parsed as flags."""
+    """Return the positional arguments that look like flags and were probably misplaced. Global flags are exempt."""
     global_names = ("output-curl-string", "output-policy", "format", "detailed")
     return [
         argument

@@ -1,4 +1,4 @@
-"""Signs a token for a login as a service account of Google Cloud."""
+"""GCP login: signs a JWT with the key of a Google Cloud service account."""
 
 from __future__ import annotations
 
@@ -7,13 +7,16 @@ import os
 
 
 def parameters(role: str, credentials: str, minutes: int, now: float) -> dict[str, str]:
-    """Return the parameters of the login request. ``credentials`` is the JSON key of the service account. By default,
-    it is read from the file in GOOGLE_APPLICATION_CREDENTIALS. Raises ValueError and OSError."""
-    import jwt  # takes long to import
+    """Build the login request body with a signed JWT that expires in ``minutes``.
+
+    ``credentials`` is the JSON key of the service account. If it is empty, the file in GOOGLE_APPLICATION_CREDENTIALS
+    is used. Raises ValueError if the key is invalid, and OSError if the file cannot be read.
+    """
+    import jwt  # imported lazily because it is slow to load
 
     if not credentials and (file := os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")):
-        with open(file, encoding="utf-8") as opened:
-            credentials = opened.read()
+        with open(file, encoding="utf-8") as key_file:
+            credentials = key_file.read()
     try:
         key = json.loads(credentials)
         claims = {"sub": key["client_email"], "aud": f"vault/{role}", "exp": int(now) + 60 * minutes}

@@ -32,9 +32,9 @@ HTTP = (
 )  # fmt: skip
 
 WITHOUT_EFFECT = tuple(
-    each._replace(env="", hidden=True) for each in HTTP if each.name not in ("output-curl-string", "output-policy")
+    flag._replace(env="", hidden=True) for flag in HTTP if flag.name not in ("output-curl-string", "output-policy")
 )
-"""The flags for requests, for commands that send none. Vault accepts them there too."""
+"""The HTTP flags as hidden no-ops, for commands that send no request. Vault accepts them there too."""
 
 FIELD = Flag("field", "string", "Print only this field, without a trailing newline. Overrides the other "
              "output flags.")  # fmt: skip

@@ -38,40 +38,46 @@ class _Item(NamedTuple):
 
     @property
     def simple(self) -> bool:
+        """Whether the item is a single-line assignment, whose ``=`` can be aligned."""
         return bool(self.key) and "\n" not in self.value
 
 
 def formatted(source: str) -> str:
-    """Format ``source``, with one newline at the end."""
-    tokens = [_token(found) for found in _TOKEN.finditer(source) if found.lastgroup != "space"]
+    """Format valid HCL source. The result ends with one newline."""
+    tokens = [_token(match) for match in _TOKEN.finditer(source) if match.lastgroup != "space"]
     return "\n".join(_Layout(tokens).body()).strip("\n") + "\n"
 
 
 def same(before: str, after: str) -> bool:
-    """Whether two texts have the same meaning and the same comments. Raises HclError."""
+    """Return whether two HCL texts have the same content and comments. Raises HclError if one cannot be parsed."""
     return _meaning(hcl.parse(before)) == _meaning(hcl.parse(after)) and _comments(before) == _comments(after)
 
 
 def _meaning(value: hcl.Value) -> object:
+    """Reduce a parsed HCL value to plain data that can be compared regardless of layout."""
     if isinstance(value, hcl.Block):
         return [(item.key, item.labels, _meaning(item.value)) for item in value.items]
     return [_meaning(item) for item in value] if isinstance(value, list) else value
 
 
 def _comments(source: str) -> list[list[str]]:
-    return [found.group().split() for found in _TOKEN.finditer(source) if found.lastgroup == "comment"]
+    """Return the words of each comment in ``source``."""
+    return [match.group().split() for match in _TOKEN.finditer(source) if match.lastgroup == "comment"]
 
 
-def _token(found: re.Match[str]) -> _Token:
-    kind, text = found.lastgroup or "", found.group()
+def _token(match: re.Match[str]) -> _Token:
+    """Convert a regex match to a token, and dedent it if it is a multi-line comment."""
+    kind, text = match.lastgroup or "", match.group()
     if kind == "comment" and "\n" in text:  # its lines keep their indentation relative to the first one
-        line = found.string[found.string.rfind("\n", 0, found.start()) + 1 :]
+        line = match.string[match.string.rfind("\n", 0, match.start()) + 1 :]
         indent = len(line) - len(line.lstrip())
         text = re.sub(rf"\n[ \t]{{0,{indent}}}", "\n", text)
     return _Token("heredoc" if kind == "tag" else kind, text)
 
 
 class _Layout:
+    """A recursive descent formatter that consumes HCL tokens and returns formatted lines."""
+
     def __init__(self, tokens: list[_Token]) -> None:
         self._tokens = tokens
         self._at = 0
@@ -92,7 +98,9 @@ class _Layout:
         return count
 
     def body(self) -> list[str]:
-        """The lines of all items up to ``}`` or the end, with blank lines around multi-line items."""
+        """Format all items up to ``}`` or the end of input, and return the lines. Multi-line items get blank lines
+        around.
+        """
         groups: list[list[_Item]] = [[]]
         while True:
             blank = self._skip_newlines() > 1
@@ -117,7 +125,7 @@ class _Layout:
         return lines
 
     def _item(self) -> list[_Item]:
-        """An item. Comments from the middle of the item are placed before it."""
+        """Consume one item or comment. Comments inside an item are returned as separate items before it."""
         if self._peek().kind == "comment":
             return [self._comment()]
         words, comments = [], list[_Item]()
@@ -142,10 +150,11 @@ class _Layout:
         return _Item(self._next().text.rstrip().split("\n"), comment=True)
 
     def _note(self) -> str:
-        """The comment at the end of the line, if there is one."""
+        """Consume and return the trailing comment on the current line, or return "" if there is none."""
         return " " + self._next().text.rstrip() if self._peek().kind == "comment" else ""
 
     def _value(self) -> str:
+        """Consume and format one value: a block, a list or a scalar."""
         token = self._next()
         if token.text == "{":
             lines = self.body()
@@ -158,7 +167,7 @@ class _Layout:
     def _list(self) -> str:
         """Format a list on one line, or with one element per line if it had several lines."""
         elements: list[tuple[str, str]] = []  # each with its comment; a standalone comment has no element
-        broken = self._peek().kind == "newline"
+        multiline = self._peek().kind == "newline"
         while True:
             new_line = self._skip_newlines() > 0
             token = self._peek()
@@ -168,24 +177,26 @@ class _Layout:
             if token.text == ",":
                 self._next()
             elif token.kind != "comment":
-                broken = broken or (new_line and bool(elements))
+                multiline = multiline or (new_line and bool(elements))
                 elements.append((self._value(), ""))
             elif new_line or not elements or elements[-1][1]:
                 elements.append(("", self._next().text.rstrip()))
             else:
                 elements[-1] = (elements[-1][0], self._next().text.rstrip())
-        if not broken and not any(comment or value.startswith("<<") for value, comment in elements):
+        if not multiline and not any(comment or value.startswith("<<") for value, comment in elements):
             return "[" + ", ".join(value for value, _ in elements) + "]"
         width = max((len(value) for value, _ in elements if "\n" not in value), default=0) + 1
         lines: list[str] = []
         for value, comment in elements:
-            ended = f"{value}\n," if value.startswith("<<") else f"{value}," if value else ""
-            lines += (f"{ended.ljust(width)} {comment}" if value and comment else ended or comment).split("\n")
+            terminated = f"{value}\n," if value.startswith("<<") else f"{value}," if value else ""
+            lines += (f"{terminated.ljust(width)} {comment}" if value and comment else terminated or comment).split(
+                "\n"
+            )
         return "\n".join(["[", *_indented(lines), "]"])
 
 
 def _aligned(items: list[_Item]) -> list[str]:
-    """The lines of a group of items, with their ``=`` aligned."""
+    """Return the lines of a group of items, with their ``=`` aligned."""
     width = max((len(item.key) for item in items if item.simple), default=0)
     lines: list[str] = []
     for item in items:
@@ -199,13 +210,13 @@ def _aligned(items: list[_Item]) -> list[str]:
 
 def _indented(lines: list[str]) -> list[str]:
     """Indent by two spaces. The text of heredocs is not changed."""
-    result, inside = [], ""
+    result, heredoc_tag = [], ""
     for line in lines:
-        if inside:
+        if heredoc_tag:
             result.append(line)
-            inside = "" if line.strip() == inside else inside
+            heredoc_tag = "" if line.strip() == heredoc_tag else heredoc_tag
             continue
         result.append(f"  {line}" if line else line)
-        if found := re.search(r"<<-?(\w+)\s*$", line):
-            inside = found.group(1)
+        if match := re.search(r"<<-?(\w+)\s*$", line):
+            heredoc_tag = match.group(1)
     return result

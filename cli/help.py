@@ -10,7 +10,7 @@ from .flags import Flag
 
 
 def root(group: Group) -> str:
-    """The help page of ``caveau`` itself."""
+    """Return the top-level help page of ``caveau``."""
     common = [child for child in group.children if isinstance(child, Lazy) and child.common]
     others = sorted((child for child in group.children if child not in common), key=lambda child: child.name)
     parts = ["Usage: caveau <command> [args]", "", "Common commands:", *_listing(common)]
@@ -18,7 +18,7 @@ def root(group: Group) -> str:
 
 
 def page(node: Command | Group, words: list[str]) -> str:
-    """The help page of the command with these ``words``."""
+    """Return the help page of a command or group. ``words`` is its full name, such as ``["kv", "get"]``."""
     if not words and isinstance(node, Group):
         return root(node)
     head = f"Usage: caveau {' '.join(words)} {node.usage}".rstrip()
@@ -39,27 +39,30 @@ def page(node: Command | Group, words: list[str]) -> str:
 
 
 def output_flags(command: Command) -> tuple[Flag, ...]:
+    """Return the ``-field`` and ``-format`` flags, as far as the command supports them."""
     return ((global_flags.FIELD,) if command.field else ()) + ((global_flags.FORMAT,) if command.formats else ())
 
 
 def _listing(children: Sequence[Command | Group | Lazy]) -> list[str]:
+    """Return one help line for each subcommand, with its name and summary in columns."""
     width = max(len(child.name) for child in children)
     return [f"    {child.name.ljust(width)}    {child.summary}" for child in children]
 
 
 def _flags(flags: tuple[Flag, ...]) -> list[str]:
+    """Return the help lines for the flags that are not hidden, sorted by name."""
     lines = []
     for flag in sorted((flag for flag in flags if not flag.hidden), key=lambda flag: flag.name):
-        shown = f"=<{flag.shown_type}>" if flag.shown_type else ""
+        type_suffix = f"=<{flag.shown_type}>" if flag.shown_type else ""
         text = flag.help
         if flag.aliases:
             text += f" Short: {', '.join('-' + alias for alias in flag.aliases)}."
         if flag.env:
             text += f" Environment: VAULT_{flag.env} or BAO_{flag.env}."
-        lines += ["", f"  -{flag.name}{shown}", terminal.wrap(text, " " * 6)]
+        lines += ["", f"  -{flag.name}{type_suffix}", terminal.wrap(text, " " * 6)]
     return lines
 
 
 def declared(command: Command) -> tuple[Flag, ...]:
-    """All flags that the command accepts."""
+    """Return all flags that the command accepts, including the shared HTTP and output flags."""
     return (global_flags.HTTP if command.http else ()) + output_flags(command) + command.flags

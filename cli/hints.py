@@ -1,4 +1,4 @@
-"""What to do next after a mistake. Loaded only when a command has failed."""
+"""Hints that tell the user what to do next. This module is imported only after a command has failed."""
 
 from __future__ import annotations
 
@@ -12,23 +12,25 @@ from .command import Group, Lazy
 if TYPE_CHECKING:
     from .invocation import Invocation
 
-_CLIENTS = ".commands."  # modules that need only the standard library, also where no server is installed
+_CLIENTS = ".commands."  # these modules need only the standard library, so they load even without the server
 _STATUS_SECONDS = 5.0
 _NOT_READY = ("* Vault is sealed", "* Vault is not initialized")
 
 
 def meant(group: Group, words: Sequence[str], typed: str) -> list[str]:
-    """The commands that somebody may have meant with ``typed``, an unknown one below ``words``: those with a similar
-    name, and those with this name one level further down."""
+    """Return suggestions for the unknown subcommand ``typed`` of the group named by ``words``.
+
+    Commands with that exact name one level down are preferred to a sibling with a similar name.
+    """
     similar = get_close_matches(typed, [child.name for child in group.children], n=1)
     clients = [child for child in group.children if not isinstance(child, Lazy) or child.target.startswith(_CLIENTS)]
     loaded = [child.load() if isinstance(child, Lazy) else child for child in clients]
-    below = [f"{each.name} {typed}" for each in loaded if any(child.name == typed for child in each.children)]
-    return [" ".join(["caveau", *words, each]) for each in (below or similar)]
+    nested = [f"{command.name} {typed}" for command in loaded if any(child.name == typed for child in command.children)]
+    return [" ".join(["caveau", *words, suggestion]) for suggestion in (nested or similar)]
 
 
 def to_unseal(run: Invocation, failure: BaseException) -> str:
-    """What to do if a request has failed because the server is sealed. Empty if there was another reason."""
+    """Return a hint if ``failure`` was caused by a sealed or uninitialized server, and otherwise ""."""
     cause: BaseException | None = failure
     while cause is not None and not isinstance(cause, APIError):
         cause = cause.__cause__
@@ -42,7 +44,7 @@ def to_unseal(run: Invocation, failure: BaseException) -> str:
 
 
 def next_step(status: Mapping[str, Any]) -> str:
-    """What to do with a server that is sealed, given its ``sys/seal-status``."""
+    """Return advice on initializing or unsealing a sealed server, given its ``sys/seal-status``."""
     if not status.get("initialized"):
         return "The server is new. To initialize it, run: caveau operator init"
     if status.get("recovery_seal"):

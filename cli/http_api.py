@@ -1,4 +1,6 @@
-"""Requests of commands that send many at the same time: ``apply``, ``plan``, ``export`` and ``operator copy``."""
+"""An async API client for commands that send concurrent requests: ``apply``, ``plan``, ``export``, ``operator
+copy``.
+"""
 
 from __future__ import annotations
 
@@ -17,18 +19,21 @@ T = TypeVar("T")
 _THREADS = 8
 _RETRIES = 5
 _PASSING = (412, 429, 502, 503, 504)
-"""Errors that pass: too many requests, or a cluster that has no leader for a moment. Vault's 500 is often a refusal."""
+"""Statuses worth retrying: rate limits, or a cluster that briefly has no leader. Vault's 500 is often permanent."""
 
 
 class HttpApi(Api):
-    """Over HTTP. ``warn`` is called with the warnings of the server about what is written."""
+    """Implements ``Api`` over HTTP, with a thread pool and retries.
+
+    ``warn`` is called with each warning that the server returns for a write or delete.
+    """
 
     def __init__(self, client: Client, warn: Callable[[str], None] = lambda text: None) -> None:
         self._connections = Connections([])
         self._client = client.with_(retries=0, connections=self._connections)
         self._pool = ThreadPoolExecutor(_THREADS)
         self._warn = warn
-        self._reached = False  # before, it is not worth to wait for the server
+        self._reached = False  # retries start only after one request has succeeded
 
     def close(self) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)
@@ -39,33 +44,33 @@ class HttpApi(Api):
         return self._client.settings.namespace
 
     def inside(self, namespace: str) -> HttpApi:
-        """The same server, with requests to this namespace."""
+        """Return a client for the given namespace that shares this one's threads and connections."""
         other = copy(self)
         other._client = self._client.with_(namespace=namespace)
         return other
 
     async def read(self, path: str, query: dict[str, Any] | None = None) -> dict[str, Any] | None:
-        found = await self._ask(lambda: self._client.read(path, query))
-        return None if found is None else opened(found)
+        response = await self._ask(lambda: self._client.read(path, query))
+        return None if response is None else opened(response)
 
     async def list(self, path: str) -> Mapping[str, Any]:
-        found = opened(await self._ask(lambda: self._client.list(path)))
-        infos = found.get("key_info") or {}
-        return {key: infos.get(key) or {} for key in found.get("keys") or ()}
+        data = opened(await self._ask(lambda: self._client.list(path)))
+        infos = data.get("key_info") or {}
+        return {key: infos.get(key) or {} for key in data.get("keys") or ()}
 
     async def write(self, path: str, data: Mapping[str, Any]) -> dict[str, Any]:
-        answer, warnings = await self.send(path, data)
+        response_body, warnings = await self.send(path, data)
         self._pass_on(path, warnings)
-        return answer
+        return response_body
 
     async def send(self, path: str, data: Mapping[str, Any]) -> tuple[dict[str, Any], Sequence[str]]:
-        """Like ``write``. Also returns the warnings of the server."""
-        answer = await self._ask(lambda: self._client.write(path, data))
-        return opened(answer), (answer or {}).get("warnings") or ()
+        """Write ``data``, and return the response data and the server's warnings instead of reporting them."""
+        response = await self._ask(lambda: self._client.write(path, data))
+        return opened(response), (response or {}).get("warnings") or ()
 
     async def delete(self, path: str) -> None:
-        answer = await self._ask(lambda: self._client.delete(path))
-        self._pass_on(path, (answer or {}).get("warnings") or ())
+        response = await self._ask(lambda: self._client.delete(path))
+        self._pass_on(path, (response or {}).get("warnings") or ())
 
     def _pass_on(self, path: str, warnings: Sequence[str]) -> None:
         for warning in warnings:
@@ -75,19 +80,26 @@ class HttpApi(Api):
         return await self._ask(lambda: self._client.answer("GET", "sys/internal/specs/openapi"))
 
     async def _ask(self, request: Callable[[], T]) -> T:
-        for pause in range(1, _RETRIES + 1):
+        """Run ``request`` in the thread pool, retrying transient errors with linear backoff.
+
+        Nothing is retried until a first request has succeeded, so that a wrong address fails immediately.
+        """
+        for delay_seconds in range(1, _RETRIES + 1):
             try:
-                answer = await self._asked(request)
+                result = await self._asked(request)
             except Refused as error:
                 if not self._reached or (error.status and error.status not in _PASSING):
                     raise
             else:
                 self._reached = True
-                return answer
-            await asyncio.sleep(pause)
+                return result
+            await asyncio.sleep(delay_seconds)
         return await self._asked(request)
 
     async def _asked(self, request: Callable[[], T]) -> T:
+        """Run ``request`` once in the thread pool, and convert client errors to the API error type (status 0: no
+        response).
+        """
         try:
             return await asyncio.get_running_loop().run_in_executor(self._pool, request)
         except APIError as error:

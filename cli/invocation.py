@@ -18,8 +18,11 @@ if TYPE_CHECKING:
 
 
 class Invocation:
-    """The argument of each handler. ``format`` is ``table``, ``json``, ``yaml``, ``raw`` or ``pretty``. ``hint`` is
-    printed if the command finds nothing, or the server refuses it."""
+    """The context that is passed to each command handler.
+
+    ``format`` is ``table``, ``json``, ``yaml``, ``raw`` or ``pretty``. ``hint`` is printed if the command fails with
+    exit code 2, because nothing was found or the server returned an error.
+    """
 
     def __init__(self, flags: Flags, args: list[str], format: str = "table") -> None:
         self.flags = flags
@@ -30,8 +33,8 @@ class Invocation:
 
     @property
     def client(self) -> Client:
-        """The client, created on first use. Raises SetupError."""
-        from .client import Client, Settings  # commands without a server do not load it
+        """The client, created on first use. Raises SetupError if the settings are invalid."""
+        from .client import Client, Settings  # imported lazily for commands that need no server
 
         if self._client is None:
             self._client = Client(Settings.of(self.flags))
@@ -39,24 +42,28 @@ class Invocation:
 
     @property
     def table(self) -> bool:
-        """Whether the output is for people."""
+        """Whether the output format is the human-readable table."""
         return self.format == "table"
 
     # -- output: each method returns the exit code -----------------------------------------------
 
     def say(self, text: str) -> int:
+        """Print ``text`` to standard output, and return exit code 0."""
         print(text)
         return 0
 
     def once(self, show: Callable[[], int]) -> int:
-        """Print what cannot be shown again, such as new keys. If standard output fails, for example because the disk is
-        full, print it to standard error."""
-        with redirect_stdout(StringIO()) as held:
+        """Call ``show`` to print output that cannot be retrieved again, such as new keys, and return its exit code.
+
+        If writing to standard output fails, for example on a full disk, the output goes to standard error and the exit
+        code is 1.
+        """
+        with redirect_stdout(StringIO()) as buffer:
             code = show()
         try:
-            print(held.getvalue(), end="", flush=True)
+            print(buffer.getvalue(), end="", flush=True)
         except OSError as e:
-            terminal.error(f"standard output: {e.strerror}. This is shown only once:\n\n{held.getvalue()}")
+            terminal.error(f"standard output: {e.strerror}. This is shown only once:\n\n{buffer.getvalue()}")
             return 1
         return code
 
@@ -72,23 +79,24 @@ class Invocation:
         if not self.table:
             return self.data(envelope.machine(secret))
         self.warnings(secret)
-        found = envelope.rows(secret)
-        return self.rows(found) if found else 0
+        rows = envelope.rows(secret)
+        return self.rows(rows) if rows else 0
 
     def data(self, value: Any) -> int:
         """Print ``value`` as JSON or YAML. Maps keep their order."""
         sys.stdout.write(self._formatted(value) + ("\n" if self.format == "json" else ""))
         return 0
 
-    def field(self, value: Any, name: str, where: str) -> int:
-        """Print a single value without its name. For None, the error is "not present"."""
+    def field(self, value: Any, name: str, source: str) -> int:
+        """Print the value of the field ``name`` alone. If it is None, raise CommandError: not present in ``source``."""
         if value is None:
-            raise CommandError(f'Field "{name}" not present in {where}', 1)
-        written = values.text(value) if self.table else self._formatted(values.ordered(value))
-        sys.stdout.write(written + ("\n" if sys.stdout.isatty() and not written.endswith("\n") else ""))
+            raise CommandError(f'Field "{name}" not present in {source}', 1)
+        text = values.text(value) if self.table else self._formatted(values.ordered(value))
+        sys.stdout.write(text + ("\n" if sys.stdout.isatty() and not text.endswith("\n") else ""))
         return 0
 
     def rows(self, rows: Sequence[Sequence[str]], header: Sequence[str] = ("Key", "Value")) -> int:
+        """Print ``rows`` as a table under ``header``."""
         return self.say(values.table(header, rows))
 
     def warnings(self, secret: Secret | None) -> None:
@@ -100,32 +108,39 @@ class Invocation:
     # -- failures -------------------------------------------------------------------------------
 
     @contextmanager
-    def failing(self, what: str) -> Iterator[None]:
-        """Convert a failed request to the message ``what: reason`` and exit code 2."""
+    def failing(self, prefix: str) -> Iterator[None]:
+        """Convert a ClientError raised in the block to the message ``prefix: reason`` and a CommandError (exit code 2).
+
+        Any data or warnings in the error response are printed too.
+        """
         from .client import APIError, ClientError
 
         try:
             yield
         except APIError as e:
-            terminal.error(f"{what}: {e}" if what else str(e))
+            terminal.error(f"{prefix}: {e}" if prefix else str(e))
             if e.secret is not None and self.format not in ("pretty", "raw"):
                 self.secret(e.secret)
             raise CommandError("") from e
         except ClientError as e:
-            raise CommandError(f"{what}: {e}" if what else str(e)) from e
+            raise CommandError(f"{prefix}: {e}" if prefix else str(e)) from e
 
-    def prompt(self, question: str, problem: Callable[[str], str], code: int = 1) -> str:
-        """Prompt for a secret on the terminal, and return it exactly as typed. If that fails, ``problem`` creates the
-        message, and ``code`` is the exit code."""
+    def prompt(self, question: str, describe_error: Callable[[str], str], code: int = 1) -> str:
+        """Prompt for a secret with hidden input, and return it exactly as typed.
+
+        If prompting is impossible, raises CommandError with the message ``describe_error(reason)`` and exit code
+        ``code``.
+        """
         reason = "-non-interactive disables prompts" if self.flags.on("non-interactive") else ""
         try:
             if not reason:
                 return terminal.ask_hidden(question)
         except OSError as e:
             reason = str(e)
-        raise CommandError(terminal.wrap(problem(reason)), code)
+        raise CommandError(terminal.wrap(describe_error(reason)), code)
 
     def _formatted(self, value: Any) -> str:
+        """Serialize ``value`` as JSON or YAML. Raises CommandError for any other output format."""
         if self.format == "json":
             return values.to_json(value)
         if self.format == "yaml":
@@ -134,7 +149,7 @@ class Invocation:
 
 
 def chosen_format(arguments: list[str]) -> str:
-    """The output format: from ``-format`` at any position, else from the environment, else ``table``.
+    """Return the output format: from ``-format`` at any position, else from the environment, else ``table``.
 
     Raises CommandError if the format is invalid.
     """

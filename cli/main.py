@@ -1,7 +1,7 @@
-"""The ``caveau`` command.
+"""The entry point of the ``caveau`` command.
 
-Exit codes are the original's: 0 for success, 1 for wrong usage, 2 if the server refused or found nothing, and 127 for
-an unknown command.
+Exit codes match the Vault CLI: 0 for success, 1 for a usage error, 2 if the server returned an error or nothing was
+found, and 127 for an unknown command.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def main(argv: list[str] | None = None) -> int:
     try:
         code = _dispatch(arguments)
         sys.stdout.flush()
-    except OSError as e:  # all others already have a message
+    except OSError as e:  # commands report their other OSErrors themselves
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if not isinstance(e, BrokenPipeError):
             print(f"{e.filename or 'standard output'}: {e.strerror}", file=sys.stderr)
@@ -53,11 +53,11 @@ def main(argv: list[str] | None = None) -> int:
 
 
 _NOT_ON_WINDOWS = {"SIGHUP", "fcntl", "grp", "pwd", "resource"}
-"""What servers and agents need, and other commands do not."""
+"""Modules and attributes that Windows lacks. Only the server and the agent need them."""
 
 
 class Terminal(io.TextIOWrapper):
-    """Escapes control characters in the output, because those in a secret could change other text on the screen."""
+    """A stdout wrapper that escapes control characters, so that a secret cannot manipulate the terminal."""
 
     def write(self, text: str) -> int:
         return super().write(text.translate(_CONTROLS))
@@ -67,16 +67,20 @@ _CONTROLS = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) i
 
 
 def _set_up() -> None:
-    """Use UTF-8 regardless of the locale, and keep invalid bytes and line ends, so that secrets are not changed."""
+    """Configure the standard streams and the garbage collector for a command-line run.
+
+    The streams use UTF-8 regardless of the locale, and preserve invalid bytes and line endings so that secrets are not
+    altered.
+    """
     gc.set_threshold(20_000)  # the default is 700: 20 collections while a command imports its modules, 6% of its time
     for number, name in enumerate(("stdin", "stdout", "stderr")):
-        if getattr(sys, name) is None:  # it is closed, and the next opened file would get its number and the output
+        if getattr(sys, name) is None:  # if it is closed, the next opened file would take its descriptor and its output
             setattr(sys, name, open(os.devnull, "w" if number else "r"))  # noqa: SIM115 - open until the end
     for stream in (sys.stdin, sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(encoding="utf-8", errors="surrogateescape", newline="")
     if isinstance(sys.stdout, io.TextIOWrapper) and isinstance(raw := sys.stdout.buffer, io.RawIOBase):
-        # PYTHONUNBUFFERED is set, as in the container image. Python then ignores that only a part could be written.
+        # With PYTHONUNBUFFERED, as in the container image, Python ignores partial writes, so add a buffer.
         sys.stdout.detach()
         sys.stdout = io.TextIOWrapper(io.BufferedWriter(raw), "utf-8", "surrogateescape", line_buffering=True)
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.isatty():
@@ -84,6 +88,7 @@ def _set_up() -> None:
 
 
 def _dispatch(arguments: list[str]) -> int:
+    """Handle the version, completion and help flags, or find the command and run it. Returns the exit code."""
     from .tree import ROOT
 
     if arguments in (["-v"], ["-version"], ["--version"]):
@@ -95,8 +100,10 @@ def _dispatch(arguments: list[str]) -> int:
         print(*(f"Changed {file}, which new shells read." for file in changed), sep="\n")
         return 0
     node, words, rest = find(ROOT, arguments)
-    wanted = rest[: rest.index("--")] if "--" in rest else rest
-    if any(argument in ("-h", "-help", "--help") for argument in wanted) and (words or rest[0].startswith("-")):
+    before_separator = rest[: rest.index("--")] if "--" in rest else rest
+    if any(argument in ("-h", "-help", "--help") for argument in before_separator) and (
+        words or rest[0].startswith("-")
+    ):
         from .help import page
 
         print(page(node, words))
@@ -112,8 +119,8 @@ def _dispatch(arguments: list[str]) -> int:
             from .hints import meant
 
             print(f"\nThere is no command: caveau {' '.join([*words, rest[0]])}", file=sys.stderr)
-            if rest[0] != "help" and (found := meant(node, words, rest[0])):
-                print(f"Did you mean: {', '.join(found)}", file=sys.stderr)
+            if rest[0] != "help" and (suggestions := meant(node, words, rest[0])):
+                print(f"Did you mean: {', '.join(suggestions)}", file=sys.stderr)
         return 1 if words else 127
     if node.verbatim:
         from .invocation import Invocation
@@ -123,16 +130,19 @@ def _dispatch(arguments: list[str]) -> int:
 
 
 def _run(command: Command, arguments: list[str]) -> int:
+    """Parse the flags, run the command's handler, and convert its errors to messages and an exit code."""
     from . import flags, terminal
     from .errors import CommandError, SetupError, Shown
     from .help import declared
     from .invocation import Invocation, chosen_format
 
-    dry, run = "", None
+    dry_run_kind, run = "", None
     try:
         format = chosen_format(arguments)
         values, rest = flags.parse(declared(command), arguments)
-        dry = "cURL string" if values.on("output-curl-string") else "policy" if values.on("output-policy") else ""
+        dry_run_kind = (
+            "cURL string" if values.on("output-curl-string") else "policy" if values.on("output-policy") else ""
+        )
         if (ignored := flags.trailing(rest)) and format == "table" and not command.passes_on:
             terminal.warn(
                 "Command flags must be provided before positional arguments. "
@@ -144,8 +154,8 @@ def _run(command: Command, arguments: list[str]) -> int:
             raise CommandError("This command does not support the -format=raw option.", 1)
         run = Invocation(values, rest, format)
         code = command.handler(run)
-    except Shown as shown:
-        print(shown)
+    except Shown as output:
+        print(output)
         return 0
     except UsageError as e:
         terminal.error(str(e))
@@ -159,14 +169,14 @@ def _run(command: Command, arguments: list[str]) -> int:
         if run is not None and e.code == 2:
             _hint(run, e)
         code = e.code
-    if dry:
-        terminal.error(f"Unable to generate {dry} from command")
+    if dry_run_kind:
+        terminal.error(f"Unable to generate {dry_run_kind} from command")
         return code or 1
     return code
 
 
 def _hint(run: Invocation, failure: CommandError) -> None:
-    """Print what to do next, if that is known."""
+    """Print a hint about what to do after ``failure``, if there is one."""
     from . import terminal
     from .hints import to_unseal
 

@@ -1,7 +1,7 @@
-"""``login -method=oidc``: the user logs in with a browser, which is redirected to a small HTTP server here.
+"""``login -method=oidc``: the user logs in with a browser, which is redirected to a local HTTP listener.
 
-If there is no browser on this machine, users can log in with one elsewhere, if the role has the ``callback_mode``
-direct or device. Meanwhile, this command asks the server repeatedly whether the login is complete.
+If the role's ``callback_mode`` is direct or device, the browser may be on another machine, and the command polls the
+server until the login is complete.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from .envelope import Secret
 _FOR_THE_SERVER = ("state", "code", "id_token")
 _LIMIT_SECONDS = 600.0
 _SLOWER_SECONDS = 5.0
-# The server may still refuse the login.
+# The page does not claim success, because the server may still reject the login.
 _PAGE = (
     b'<!DOCTYPE html><html lang="en"><meta charset="utf-8"><title>Return to the terminal</title>'
     b'<body style="font: 16px/1.5 system-ui, sans-serif; margin: 12vh auto; max-width: 32rem">'
@@ -29,113 +29,118 @@ _PAGE = (
 
 
 def log_in(client: Client, mount: str, config: dict[str, Any]) -> Secret:
-    """The answer of the server to a login. Raises ClientError and OSError.
+    """Run the OIDC login flow, and return the server's login response.
 
-    ``config``: ``role``, and of Vault's settings ``listenaddress``, ``port``, ``callbackhost``, ``callbackport``,
-    ``callbackmethod`` and ``skip_browser``.
+    ``config`` has the K=V options: ``role``, ``callbackmode``, ``listenaddress``, ``port``, ``callbackhost``,
+    ``callbackport``, ``callbackmethod`` and ``skip_browser``. Raises ClientError if the login fails, and OSError if the
+    listener cannot be opened.
     """
     nonce = secrets.token_urlsafe(24)
     mode = config.get("callbackmode", "client")
     if mode in ("direct", "device"):
-        begun = _begin(client, mount, config, _server_uri(client, mount, config) if mode == "direct" else "", nonce)
-        if "state" not in begun:
+        flow = _begin(client, mount, config, _server_uri(client, mount, config) if mode == "direct" else "", nonce)
+        if "state" not in flow:
             raise ClientError(f"the role does not have the callback_mode {mode}")
-        return _poll(client, mount, begun, nonce)
+        return _poll(client, mount, flow, nonce)
     if mode != "client":
         raise ClientError("callbackmode must be client, direct or device")
     port = str(config.get("port", 8250))
     if not (port.isascii() and port.isdigit() and int(port[:6]) < 1 << 16):
         raise ClientError("port must be a number up to 65535")
     with _Listener((str(config.get("listenaddress", "localhost")), int(port))) as listener:
-        where = f"{config.get('callbackhost', 'localhost')}:{config.get('callbackport', listener.server_port)}"
-        uri = f"{config.get('callbackmethod', 'http')}://{where}/oidc/callback"
-        begun = _begin(client, mount, config, uri, nonce, direct=_server_uri(client, mount, {}))
-        if "state" in begun:
-            return _poll(client, mount, begun, nonce)
-        back = listener.wait()
-    if back.get("error"):
-        raise ClientError(f"{back['error']}: {back.get('error_description', 'no reason given')}")
-    known = {name: back[name] for name in _FOR_THE_SERVER if name in back}  # some providers add more
-    return _checked(client.read(f"auth/{mount}/oidc/callback", {**known, "client_nonce": nonce}))
+        host_port = f"{config.get('callbackhost', 'localhost')}:{config.get('callbackport', listener.server_port)}"
+        uri = f"{config.get('callbackmethod', 'http')}://{host_port}/oidc/callback"
+        flow = _begin(client, mount, config, uri, nonce, direct=_server_uri(client, mount, {}))
+        if "state" in flow:
+            return _poll(client, mount, flow, nonce)
+        callback = listener.wait()
+    if callback.get("error"):
+        raise ClientError(f"{callback['error']}: {callback.get('error_description', 'no reason given')}")
+    params = {name: callback[name] for name in _FOR_THE_SERVER if name in callback}  # some providers add more
+    return _checked(client.read(f"auth/{mount}/oidc/callback", {**params, "client_nonce": nonce}))
 
 
 def _server_uri(client: Client, mount: str, config: dict[str, Any]) -> str:
-    """Return the redirect URI with which the browser returns to the server."""
+    """Return the redirect URI for the direct callback mode, which points to the server itself."""
     address, base = client.settings.address, client.settings.address.text
     if config.keys() & {"callbackmethod", "callbackhost", "callbackport"}:
-        where = f"{config.get('callbackhost', address.host)}:{config.get('callbackport', address.port)}"
-        base = f"{config.get('callbackmethod', address.scheme)}://{where}"
+        host_port = f"{config.get('callbackhost', address.host)}:{config.get('callbackport', address.port)}"
+        base = f"{config.get('callbackmethod', address.scheme)}://{host_port}"
     return f"{base}{address.prefix}/v1/{client.settings.namespace}auth/{mount}/oidc/callback"
 
 
 def _begin(
     client: Client, mount: str, config: dict[str, Any], uri: str, nonce: str, *, direct: str = ""
 ) -> dict[str, Any]:
-    """Begin a login, and show the user where to go on. Raises ClientError.
+    """Request an authorization URL, show it to the user, and return the response data.
 
-    ``uri``: where the browser returns to. ``direct``: the same, if the role has the ``callback_mode`` direct.
+    ``uri`` is the redirect URI. ``direct_uri`` is tried if the role turns out to use the direct callback mode, or
+    rejects ``uri``. Raises ClientError if the server returns no URL.
     """
     role = config.get("role", "")
 
     def begin(uri: str) -> dict[str, Any]:
-        asked = {"role": role, "redirect_uri": uri, "client_nonce": nonce}
-        return (client.write(f"auth/{mount}/oidc/auth_url", asked) or {}).get("data") or {}
+        body = {"role": role, "redirect_uri": uri, "client_nonce": nonce}
+        return (client.write(f"auth/{mount}/oidc/auth_url", body) or {}).get("data") or {}
 
-    begun = begin(uri)
-    is_direct = "state" in begun and "user_code" not in begun
-    if direct and (is_direct or not begun.get("auth_url")):
-        other = begin(direct)
-        begun = other if "state" in other else begun
-    if not begun.get("auth_url"):
+    flow = begin(uri)
+    is_direct = "state" in flow and "user_code" not in flow
+    if direct and (is_direct or not flow.get("auth_url")):
+        direct_flow = begin(direct)
+        flow = direct_flow if "state" in direct_flow else flow
+    if not flow.get("auth_url"):
         raise ClientError(f"Unable to authorize role {role!r} with redirect_uri {uri!r}. Check server logs")
-    _show(begun, skip_browser=str(config.get("skip_browser", "false")).lower() in ("true", "1"))
-    return begun
+    _show(flow, skip_browser=str(config.get("skip_browser", "false")).lower() in ("true", "1"))
+    return flow
 
 
-def _show(begun: dict[str, Any], *, skip_browser: bool) -> None:
-    url = begun["auth_url"]
-    if "user_code" not in begun and not skip_browser and webbrowser.open(url):
+def _show(flow: dict[str, Any], *, skip_browser: bool) -> None:
+    """Print the authorization URL and any user code, and open a browser unless it is skipped or a device flow."""
+    url = flow["auth_url"]
+    if "user_code" not in flow and not skip_browser and webbrowser.open(url):
         print("Complete the login via your OIDC provider. Launching browser to:\n", file=sys.stderr)
     else:
         print("Complete the login via your OIDC provider. Open this address in a browser:\n", file=sys.stderr)
     print(f"    {url}\n", file=sys.stderr)
-    if code := begun.get("user_code"):
+    if code := flow.get("user_code"):
         print(f"If you are asked for a code, type {code}\n", file=sys.stderr)
     print("Waiting for OIDC authentication to complete...", file=sys.stderr, flush=True)
 
 
-def _poll(client: Client, mount: str, begun: dict[str, Any], nonce: str) -> Secret:
-    pause, ends = float(begun.get("poll_interval") or 5), time.monotonic() + _LIMIT_SECONDS
-    while time.monotonic() < ends:
-        time.sleep(pause)
+def _poll(client: Client, mount: str, flow: dict[str, Any], nonce: str) -> Secret:
+    """Poll the server until a direct or device login completes. Raises ClientError on failure or after 10 minutes."""
+    interval, deadline = float(flow.get("poll_interval") or 5), time.monotonic() + _LIMIT_SECONDS
+    while time.monotonic() < deadline:
+        time.sleep(interval)
         try:
-            return _checked(client.write(f"auth/{mount}/oidc/poll", {"state": begun["state"], "client_nonce": nonce}))
+            return _checked(client.write(f"auth/{mount}/oidc/poll", {"state": flow["state"], "client_nonce": nonce}))
         except ClientError as error:
             if "slow_down" in str(error):
-                pause += _SLOWER_SECONDS
+                interval += _SLOWER_SECONDS
             elif "authorization_pending" not in str(error):
                 raise
     raise ClientError("the login was not completed in time")
 
 
 def _checked(secret: Secret | None) -> Secret:
+    """Return ``secret`` if it contains a token or is wrapped. Raises ClientError otherwise."""
     if not secret or not (secret.get("auth") or secret.get("wrap_info")):
         raise ClientError("the server gave no token")
     return secret
 
 
 class _Listener(http.server.HTTPServer):
-    """Waits for the request of the browser after the login."""
+    """A local HTTP server that receives the browser's redirect after the login."""
 
     def __init__(self, address: tuple[str, int]) -> None:
         super().__init__(address, _Handler)
         self.query: dict[str, str] | None = None
 
     def wait(self) -> dict[str, str]:
-        """The query of that request. Raises ClientError."""
-        ends = time.monotonic() + _LIMIT_SECONDS
+        """Serve requests until the callback arrives, and return its parameters. Raises ClientError on timeout."""
+        deadline = time.monotonic() + _LIMIT_SECONDS
         while self.query is None:
-            self.timeout = ends - time.monotonic()
+            self.timeout = deadline - time.monotonic()
             if self.timeout <= 0:
                 raise ClientError("the login was not completed in time")
             self.handle_request()
@@ -153,6 +158,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self._take(self.rfile.read(min(int(self.headers.get("Content-Length") or 0), 1 << 20)).decode("latin-1"))
 
     def _take(self, query: str) -> None:
+        """Store the callback parameters and send the confirmation page. Any other path returns 404."""
         if urlsplit(self.path).path != "/oidc/callback":
             self.send_error(404)
             return
@@ -164,4 +170,4 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(_PAGE)
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Nothing: the query is secret."""
+        """Suppress request logging, because the query contains the authorization code."""

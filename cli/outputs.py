@@ -1,4 +1,4 @@
-"""Writes files that users specify."""
+"""Writes user-specified output files, atomically where possible."""
 
 from __future__ import annotations
 
@@ -17,79 +17,83 @@ _MOST_LINKS = 40  # the same limit as in Linux
 
 @contextmanager
 def writing(path: str) -> Iterator[IO[bytes]]:
-    """Yield a temporary file. If the block ends without an error, ``path`` gets its content.
+    """Yield a temporary file whose contents are moved to ``path`` if the block succeeds.
 
-    So a file is replaced atomically, and keeps its mode and owner. Only the owner can access a new file. Symbolic links
-    are followed. Pipes, devices and standard output (also as ``-``) are written to directly. Raises OSError.
+    A regular file is replaced atomically and keeps its mode and owner; a new file is accessible only to its owner.
+    Symbolic links are followed. For pipes, devices and standard output (also as ``-``), the contents are copied
+    instead. Raises OSError on failure.
     """
-    from ..framework.files import sync  # with its package, which few commands need
+    from ..framework.files import sync  # imported lazily, because few commands need that package
 
-    place = 1 if path == "-" else _without_links(path)
-    if isinstance(place, str) and os.path.exists(place):
-        problem = errno.EISDIR if os.path.isdir(place) else 0 if os.access(place, os.W_OK) else errno.EACCES
-        if problem:
-            raise OSError(problem, os.strerror(problem), path)
-    part = _part(place, path)
+    destination = 1 if path == "-" else _without_links(path)
+    if isinstance(destination, str) and os.path.exists(destination):
+        error_code = (
+            errno.EISDIR if os.path.isdir(destination) else 0 if os.access(destination, os.W_OK) else errno.EACCES
+        )
+        if error_code:
+            raise OSError(error_code, os.strerror(error_code), path)
+    temporary = _part(destination, path)
     try:
-        with part:
-            yield part
-            part.flush()
-            sync(part.fileno())
-            if not _replaced(place, part):
-                part.seek(0)
-                with open(os.dup(place) if isinstance(place, int) else place, "wb") as file:
-                    shutil.copyfileobj(part, file, 1 << 20)
+        with temporary:
+            yield temporary
+            temporary.flush()
+            sync(temporary.fileno())
+            if not _replaced(destination, temporary):
+                temporary.seek(0)
+                with open(os.dup(destination) if isinstance(destination, int) else destination, "wb") as file:
+                    shutil.copyfileobj(temporary, file, 1 << 20)
     finally:
         with suppress(FileNotFoundError):
-            os.unlink(part.name)
+            os.unlink(temporary.name)
 
 
 def _without_links(path: str) -> str | int:
     """Resolve symbolic links. For a descriptor of this process, such as ``/dev/stdout``, return its number: opening it
     by name would truncate a file, and fail for a socket."""
-    where = path
+    current = path
     for _ in range(_MOST_LINKS):
-        folder, name = os.path.split(where)
-        folder = os.path.realpath(folder)
-        if folder in (f"/proc/{os.getpid()}/fd", "/dev/fd") and name.isdigit():  # the second on macOS
+        directory, name = os.path.split(current)
+        directory = os.path.realpath(directory)
+        if directory in (f"/proc/{os.getpid()}/fd", "/dev/fd") and name.isdigit():  # the second on macOS
             return int(name)
-        where = os.path.join(folder, name)
-        if not os.path.islink(where):
-            return where
-        where = os.path.join(folder, os.readlink(where))
+        current = os.path.join(directory, name)
+        if not os.path.islink(current):
+            return current
+        current = os.path.join(directory, os.readlink(current))
     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
 
 
-def _part(place: str | int, path: str) -> IO[bytes]:
-    """Create the temporary file, in the same directory as ``place`` if it can replace that file."""
-    if isinstance(place, str) and (os.path.isfile(place) or not os.path.exists(place)):
-        folder, name = os.path.split(place)
-        part = os.path.join(folder, f".{name}.part")
+def _part(destination: str | int, path: str) -> IO[bytes]:
+    """Create the temporary file, next to ``destination`` if possible so that it can be renamed into place."""
+    if isinstance(destination, str) and (os.path.isfile(destination) or not os.path.exists(destination)):
+        directory, name = os.path.split(destination)
+        temporary_path = os.path.join(directory, f".{name}.part")
         try:
             with suppress(FileNotFoundError):
-                os.unlink(part)
-            return open(part, "x+b", opener=lambda name, flags: os.open(name, flags, 0o600))
+                os.unlink(temporary_path)
+            return open(temporary_path, "x+b", opener=lambda name, flags: os.open(name, flags, 0o600))
         except OSError as error:
-            if not os.path.exists(place):
+            if not os.path.exists(destination):
                 raise OSError(error.errno, error.strerror, path) from None
     return tempfile.NamedTemporaryFile(delete=False)
 
 
-def _replaced(place: str | int, part: IO[bytes]) -> bool:
-    """Replace the file with ``part``. Returns False if ``place`` must be written to directly instead."""
-    if isinstance(place, int) or os.path.dirname(part.name) != os.path.dirname(place):
+def _replaced(destination: str | int, temporary: IO[bytes]) -> bool:
+    """Rename ``temporary`` over ``destination``, keeping its mode and owner. Return False if it must be copied."""
+    if isinstance(destination, int) or os.path.dirname(temporary.name) != os.path.dirname(destination):
         return False
     try:
         with suppress(FileNotFoundError):
-            before = os.stat(place)
-            if before.st_nlink > 1:  # its other hard links must remain the same file
+            existing = os.stat(destination)
+            if existing.st_nlink > 1:  # its other hard links must remain the same file
                 return False
             if sys.platform != "win32":
-                os.fchown(part.fileno(), before.st_uid, before.st_gid)
-                os.fchmod(part.fileno(), stat.S_IMODE(before.st_mode))
-        os.replace(part.name, place)
+                os.fchown(temporary.fileno(), existing.st_uid, existing.st_gid)
+                os.fchmod(temporary.fileno(), stat.S_IMODE(existing.st_mode))
+        os.replace(temporary.name, destination)
     except OSError as error:
-        # owned by someone else, a mount point, as in containers, or on Windows, where an open file cannot be renamed
+        # The file belongs to another user, or is a mount point (as in containers), or Windows cannot rename an open
+        # file.
         if error.errno not in (errno.EPERM, errno.EBUSY, errno.EACCES):
             raise
         return False

@@ -20,7 +20,7 @@ class PairError(ValueError):
 
 
 def parse(arguments: list[str]) -> dict[str, Any]:
-    """Parse ``arguments``. Raises PairError."""
+    """Parse K=V arguments into a dict. Raises PairError if one is invalid or its file cannot be read."""
     result: dict[str, Any] = {}
     piped = [argument for argument in arguments if argument == "-" or argument.partition("=")[2] == "-"]
     if len(piped) > 1:  # the second would be empty
@@ -39,7 +39,7 @@ def parse(arguments: list[str]) -> dict[str, Any]:
 
 
 def strings(arguments: list[str]) -> dict[str, list[str]]:
-    """Like ``parse``, for query strings: each value is a list of strings."""
+    """Parse K=V arguments like ``parse``, but return each value as a list of strings, for a query string."""
     return {
         key: [text(item) for item in (value if isinstance(value, list) else [value])]
         for key, value in parse(arguments).items()
@@ -47,10 +47,12 @@ def strings(arguments: list[str]) -> dict[str, list[str]]:
 
 
 def text(value: Any) -> str:
+    """Return a string unchanged, and any other value as JSON."""
     return value if isinstance(value, str) else wire(value)
 
 
 def _value(argument: str, value: str) -> str:
+    """Resolve the value of a pair: read ``@file`` or ``-``, and unescape a leading at sign."""
     if value == "-" or value.startswith("@"):
         with _naming(argument, "error reading file: " if value != "-" else ""):
             return files.exact(value.removeprefix("@"))
@@ -58,18 +60,19 @@ def _value(argument: str, value: str) -> str:
 
 
 def _add(result: dict[str, Any], key: str, value: str) -> None:
-    before = result.get(key)
+    """Set ``result[key]``, collecting the values in a list if the key is repeated."""
+    existing = result.get(key)
     if key not in result:
         result[key] = value
-    elif isinstance(before, list):
-        before.append(value)
+    elif isinstance(existing, list):
+        existing.append(value)
     else:
-        result[key] = [before, value]
+        result[key] = [existing, value]
 
 
 @contextmanager
 def _naming(argument: str, problem: str = "") -> Iterator[None]:
-    """Add the argument to the error for a file that cannot be read."""
+    """Convert a file error raised in the block to a PairError that names ``argument``."""
     try:
         yield
     except files.Unreadable as e:
@@ -77,6 +80,7 @@ def _naming(argument: str, problem: str = "") -> Iterator[None]:
 
 
 def _object(argument: str, content: str) -> dict[str, Any]:
+    """Parse ``content`` as a JSON object. Raises PairError, naming ``argument``, if it is not one."""
     try:
         value = loads(content)
     except json.JSONDecodeError as e:

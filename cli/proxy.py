@@ -1,4 +1,4 @@
-"""The HTTP proxy through which the commands and the agent reach the server, from the same variables as Vault's."""
+"""Selects the HTTP proxy for the CLI and the agent, from the same environment variables as Vault."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from .transport import Address, Proxy, TransportError
 def proxy_for(address: Address) -> Proxy | None:
     """Return the proxy for a server, or None to connect directly. Raises TransportError if it is not supported.
 
-    ``VAULT_PROXY_ADDR`` is for all servers. The usual variables, such as ``HTTPS_PROXY``, are not for this machine and
-    for what ``NO_PROXY`` contains.
+    ``VAULT_PROXY_ADDR`` applies to all servers. The standard variables, such as ``HTTPS_PROXY``, do not apply to
+    loopback addresses or to hosts in ``NO_PROXY``.
     """
     if address.scheme == "unix":
         return None
@@ -25,10 +25,12 @@ def proxy_for(address: Address) -> Proxy | None:
 
 
 def _usual(name: str) -> str:
+    """Return an environment variable by its upper-case or else its lower-case name, or ""."""
     return os.environ.get(name) or os.environ.get(name.lower(), "")
 
 
 def _parse(url: str) -> Proxy:
+    """Parse an ``http://`` proxy URL, with optional Basic credentials. Raises TransportError for other URLs."""
     parts = urlsplit(url if "://" in url else f"http://{url}")
     try:
         host, port = parts.hostname, parts.port or 80
@@ -44,12 +46,14 @@ def _parse(url: str) -> Proxy:
 
 
 def _is_excluded(address: Address, names: str) -> bool:
-    """Whether ``names`` contains the host. It lists hosts, domains, addresses and CIDR blocks, with optional ports."""
+    """Return whether the ``NO_PROXY`` list ``names`` (hosts, domains, IPs, CIDRs, optional ports) matches the
+    address.
+    """
     if not names:
         return False
     from ..framework.cidr import address_in
 
-    for name in filter(None, (each.strip().lower() for each in names.split(","))):
+    for name in filter(None, (entry.strip().lower() for entry in names.split(","))):
         host, colon, port = name.rpartition(":")
         if colon and port.isdigit() and ":" not in host:
             if int(port) != address.port:
@@ -62,5 +66,5 @@ def _is_excluded(address: Address, names: str) -> bool:
             if address_in(address.host, (name.strip("[]"),)):
                 return True
         except ValueError:
-            pass  # the name of a host
+            pass  # a host name, not an IP address
     return False

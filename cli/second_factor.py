@@ -1,4 +1,4 @@
-"""The second factor of a login. It is only prompted for at a terminal, and if there is a single method."""
+"""Interactive login MFA. The CLI prompts only on a terminal, and only if the login requires a single method."""
 
 from __future__ import annotations
 
@@ -12,13 +12,15 @@ from .invocation import Invocation
 
 
 def is_wanted(secret: Secret | None) -> bool:
-    """Whether the answer is a login that waits for a second factor."""
+    """Return whether a login response requires MFA validation."""
     return bool(secret and (secret.get("auth") or {}).get("mfa_requirement"))
 
 
 def validate(run: Invocation, secret: Secret) -> Secret | None:
-    """Prompt for the second factor, and return the validated login. If there is no prompt, print what to do and return
-    None. Raises ClientError."""
+    """Complete the MFA challenge of a login interactively, enrolling if needed, and return the final response.
+
+    If prompting is not possible, print instructions and return None. Raises ClientError if validation fails.
+    """
     requirement = secret["auth"]["mfa_requirement"]
     constraints = list((requirement.get("mfa_constraints") or {}).values())
     methods = constraints[0].get("any") or [] if len(constraints) == 1 else []

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _DEV_ADDRESS = "127.0.0.1:8200"
 
-# Flags that set a directive in the configuration.
+# Flags that override a configuration directive.
 _LOG_FLAGS = {
     "log-level": "log_level",
     "log-format": "log_format",
@@ -46,7 +46,7 @@ _REFUSED = {
     "dev-latency-jitter": ("string", "answers are not slowed down"),
 }  # fmt: skip
 
-# Flags that the server can do without.
+# Flags that are accepted and ignored with a warning.
 _IGNORED = {
     "experiment": ("strings", "what is stable is always available"),
     "pprof-dump-dir": ("string", "profiles are available at sys/pprof"),
@@ -91,13 +91,15 @@ _FLAGS = (
 
 
 def server(run: Invocation) -> int:
+    """Run a server until it exits, and return its exit code."""
     from ..server.process.signals import Signals
 
-    with Signals() as signals:  # before the imports that take long
+    with Signals() as signals:  # install the handlers before the slow imports
         return _serve(run, signals)
 
 
 def _serve(run: Invocation, signals: Signals) -> int:
+    """Validate the flags, load the configuration, and run a regular or a dev server. Returns the exit code."""
     from ..server.config import ConfigError, check, load, variable
 
     flags = run.flags
@@ -127,6 +129,7 @@ def _serve(run: Invocation, signals: Signals) -> int:
 
 
 def _with_log_flags(config: ServerConfig, flags: Flags) -> ServerConfig:
+    """Return ``config`` with the logging directives overridden by the ``-log-*`` flags."""
     from ..server.config import ConfigError, parse_directive
 
     values: dict[str, Any] = {}
@@ -140,6 +143,7 @@ def _with_log_flags(config: ServerConfig, flags: Flags) -> ServerConfig:
 
 
 def _dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
+    """Run a dev server with the options from the ``-dev-*`` flags, and return its exit code."""
     from ..server.config import check
     from ..server.process.dev import CA_FILE, DevOptions, dev_config
     from ..server.process.process import run as serve
@@ -156,10 +160,10 @@ def _dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
         if not seed.is_dir():
             seed = dev_seed.read(str(seed))
     address = flags.text("dev-listen-address") or _DEV_ADDRESS
-    if folder := flags.text("dev-plugin-dir"):
-        if not Path(folder).is_dir():
-            raise CommandError(f"-dev-plugin-dir: {folder} is no folder", 1)
-        config = replace(config, plugin_directory=str(Path(folder).absolute()))
+    if plugin_directory := flags.text("dev-plugin-dir"):
+        if not Path(plugin_directory).is_dir():
+            raise CommandError(f"-dev-plugin-dir: {plugin_directory} is no folder", 1)
+        config = replace(config, plugin_directory=str(Path(plugin_directory).absolute()))
     persist = Path(flags.text("dev-persist")) if flags.text("dev-persist") else None
     with _certificate_folder(flags) as tls:
         config = check(dev_config(config, address, persist=persist, tls=tls))
@@ -179,37 +183,41 @@ def _dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
             kv_version="1" if flags.on("dev-kv-v1") else "2",
             control=flags.on("dev-control"),
             seed=seed,
-            plugins=bool(folder),
+            plugins=bool(plugin_directory),
         )
         return serve(config, signals, dev=options)
 
 
 @contextlib.contextmanager
 def _certificate_folder(flags: Flags) -> Iterator[Path | None]:
-    """The directory for the certificates of a dev server: the given one, or a temporary one that is deleted at the
-    end."""
+    """Yield the directory for a dev server's TLS files, or None without ``-dev-tls``.
+
+    Without ``-dev-tls-cert-dir``, it is a temporary directory that is deleted afterwards.
+    """
     if not flags.on("dev-tls"):
         yield None
-    elif folder := flags.text("dev-tls-cert-dir"):
-        yield Path(folder)
+    elif directory := flags.text("dev-tls-cert-dir"):
+        yield Path(directory)
     else:
-        made = tempfile.mkdtemp(prefix="caveau-tls-")
+        temporary = tempfile.mkdtemp(prefix="caveau-tls-")
         try:
-            yield Path(made)
+            yield Path(temporary)
         finally:
-            shutil.rmtree(made, ignore_errors=True)
+            shutil.rmtree(temporary, ignore_errors=True)
 
 
-def _make_private(folder: Path) -> None:
+def _make_private(directory: Path) -> None:
+    """Create a directory with mode 0700 unless it exists. Raises ConfigError on failure."""
     from ..server.config import ConfigError
 
     try:
-        folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     except OSError as error:
-        raise ConfigError(f"{folder}: cannot be created: {error.strerror}") from None
+        raise ConfigError(f"{directory}: cannot be created: {error.strerror}") from None
 
 
 def _store_token(token: str) -> None:
+    """Save the dev root token with the token helper. A failure only prints a warning."""
     from . import terminal, token_store
 
     try:

@@ -12,14 +12,14 @@ WIDTH = 78
 
 
 def coloured(stream: TextIO | None = None) -> bool:
-    """Whether ``stream`` (by default standard error) is a terminal on which colours are not disabled."""
+    """Return whether ``stream`` (by default standard error) is a terminal on which colours are not disabled."""
     if "NO_COLOR" in os.environ or environment.lookup("CLI_NO_COLOR") or os.environ.get("TERM") == "dumb":
         return False
     return (stream or sys.stderr).isatty()
 
 
 def shows_blocks(stream: TextIO) -> bool:
-    """Whether ``stream`` is a terminal on which a QR code can be printed."""
+    """Return whether ``stream`` is a UTF-8 terminal, which can display a QR code."""
     return stream.isatty() and (stream.encoding or "").lower().replace("-", "") == "utf8"
 
 
@@ -45,7 +45,7 @@ def warn(text: str) -> None:
 
 
 def wrap(text: str, indent: str = "") -> str:
-    """Wrap ``text`` to the width of the terminal, and indent each line. Existing line breaks are kept."""
+    """Wrap ``text`` to 78 columns, and indent each line. Existing line breaks are kept."""
     lines = []
     for paragraph in text.split("\n"):
         line = ""
@@ -60,7 +60,7 @@ def wrap(text: str, indent: str = "") -> str:
 
 
 def agreed(question: str) -> bool:
-    """Ask on the terminal. Everything but yes is no."""
+    """Ask a yes/no question on the terminal. Any answer other than "y" or "yes" counts as no."""
     try:
         return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
     except EOFError:

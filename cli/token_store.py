@@ -1,7 +1,7 @@
-"""Stores the token between commands, in a file in the home directory or with a token helper.
+"""Stores the token between commands, in ``~/.vault-token`` or with an external token helper.
 
-The helper is the program ``token_helper`` in ``~/.vault``. It is called with ``get``, ``store`` (with the token on
-standard input) or ``erase``. The token is never one of its arguments.
+The helper is the executable that ``token_helper`` in ``~/.vault`` names. It is called with ``get``, ``store`` (with the
+token on standard input) or ``erase``. The token is never passed as an argument.
 """
 
 from __future__ import annotations
@@ -21,11 +21,12 @@ class TokenStoreError(Exception):
 
 
 def current() -> str:
-    """The token that commands use: from the environment, else the stored one, else ``""``."""
+    """Return the token that commands use: from the environment, else the stored one, else ""."""
     return environment.lookup("TOKEN") or stored()
 
 
 def stored() -> str:
+    """Return the token from the token helper or the token file, or "" if there is none. Raises TokenStoreError."""
     if helper := _helper():
         return _run(helper, "get").strip()
     try:
@@ -45,19 +46,19 @@ def store(token: str) -> None:
         _run(helper, "store", token)
         return
     path = _path()
-    fresh = f"{path}.{os.getpid()}.new"
+    temporary = f"{path}.{os.getpid()}.new"
     try:
         with suppress(FileNotFoundError):
-            os.unlink(fresh)  # left by a killed process that had the same id, as it often has in a container
-        handle = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+            os.unlink(temporary)  # left by a killed process with the same PID, which is common in containers
+        handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             with os.fdopen(handle, "w", encoding="utf-8") as file:
                 file.write(token)
                 file.flush()
                 os.fsync(file.fileno())
-            os.replace(fresh, path)
+            os.replace(temporary, path)
         except BaseException:
-            os.unlink(fresh)
+            os.unlink(temporary)
             raise
     except OSError as e:
         raise TokenStoreError(f"cannot write the token file {path}: {e.strerror}") from e
@@ -68,29 +69,31 @@ def _path() -> str:
 
 
 def _helper() -> str:
+    """Return the path of the configured token helper, or "". Raises TokenStoreError if it is not absolute."""
     config = environment.lookup("CONFIG_PATH") or os.path.join(os.path.expanduser("~"), ".vault")
     try:
         with open(config, "rb") as file:
-            found = _HELPER.search(decoded(file.read()))
+            match = _HELPER.search(decoded(file.read()))
     except (OSError, UnicodeDecodeError):
         return ""
-    if not found:
+    if not match:
         return ""
-    helper = os.path.expanduser(found.group(1))
+    helper = os.path.expanduser(match.group(1))
     if not os.path.isabs(helper):
         raise TokenStoreError(f"token_helper in {config} must be an absolute path")
     return helper
 
 
 def _run(helper: str, action: str, token: str = "") -> str:
-    import subprocess  # a tenth of what a command imports, and helpers are rare
+    """Run the token helper with ``action``, and return its output. Raises TokenStoreError if it fails."""
+    import subprocess  # imported lazily: it is a tenth of the import time, and helpers are rare
 
     try:
-        done = subprocess.run(  # noqa: S603 - the owner of the home directory named this program
+        result = subprocess.run(  # noqa: S603 - the owner of the home directory configured this helper
             [helper, action], input=token, capture_output=True, text=True, check=False
         )
     except OSError as e:
         raise TokenStoreError(f"cannot run the token helper: {e}") from e
-    if done.returncode:
-        raise TokenStoreError(f'token helper "{action}" failed: {done.stderr.strip()}')
-    return done.stdout
+    if result.returncode:
+        raise TokenStoreError(f'token helper "{action}" failed: {result.stderr.strip()}')
+    return result.stdout

@@ -14,17 +14,17 @@ from typing import IO, NamedTuple, TypeAlias, cast
 from urllib.parse import unquote, urlsplit
 
 MAX_BODY = 1 << 28
-"""Maximum length of an answer, in bytes."""
+"""The maximum size of a response body."""
 
 DEFAULT_ADDRESS = os.environ.get("CAVEAU_DEFAULT_ADDR") or "https://127.0.0.1:8200"  # the image sets it
 _HTTP_TO_TLS = "server gave HTTP response to HTTPS client"
 
 Headers: TypeAlias = Mapping[str, str | Sequence[str]]
-"""The headers of a request. Each string of a sequence gets a line of its own."""
+"""The headers of a request. Each string in a sequence is sent as a separate header line."""
 
 
 class TransportError(Exception):
-    """There was no answer. The message says why, and which setting to change if that is known."""
+    """No response was received. The message gives the reason and, if known, the setting to change."""
 
 
 class Address(NamedTuple):
@@ -49,7 +49,7 @@ class Proxy(NamedTuple):
 
 
 class TLS(NamedTuple):
-    """How to verify the server, and the client's certificate."""
+    """TLS settings: how to verify the server, and the client certificate."""
 
     ca_cert: str = ""
     ca_cert_pem: str = ""
@@ -60,7 +60,7 @@ class TLS(NamedTuple):
     skip_verify: bool = False
 
     def context(self) -> ssl.SSLContext:
-        """Raises TransportError if a file is missing or invalid."""
+        """Build the SSL context for these settings. Raises TransportError if a file is missing or invalid."""
         if bool(self.client_cert) != bool(self.client_key):
             raise TransportError("a client certificate and its key must be set together")
         try:
@@ -84,7 +84,7 @@ class TLS(NamedTuple):
         return context
 
     def _mistake(self, error: Exception) -> object:
-        """What is wrong with the files, where OpenSSL's error does not say it."""
+        """Explain why the TLS files could not be loaded, in more detail than OpenSSL's error."""
         from ..framework.trust import pem_mistake
 
         if not isinstance(error, ssl.SSLError):
@@ -103,7 +103,7 @@ class Response(NamedTuple):
 
 
 def parse_address(text: str) -> Address:
-    """Raises TransportError if ``text`` is not a valid address."""
+    """Parse an ``http://``, ``https://`` or ``unix://`` server address. Raises TransportError if it is invalid."""
     text = text.strip()
     if sys.platform == "win32" and text.startswith("unix://"):
         raise TransportError("Windows has no Unix sockets: an address starts with http:// or https://")
@@ -143,12 +143,13 @@ class _TLSConnection(http.client.HTTPSConnection):
     def __init__(self, address: Address, tls: TLS, timeout: float | None, proxy: Proxy | None) -> None:
         self._tls_context = tls.context()
         self._server_name = tls.server_name or address.host
-        first = proxy.address if proxy else address
-        super().__init__(first.host, first.port, timeout=timeout, context=self._tls_context)
+        peer = proxy.address if proxy else address
+        super().__init__(peer.host, peer.port, timeout=timeout, context=self._tls_context)
         if proxy:
             self.set_tunnel(address.host, address.port, proxy.headers)
 
     def connect(self) -> None:
+        """Connect, and retry once if verification failed only because OpenSSL rejects a short wildcard name."""
         try:
             self._connect()
         except ssl.SSLCertVerificationError:
@@ -168,16 +169,16 @@ def exchange(
     body: bytes | IO[bytes] | None, timeout: float, proxy: Proxy | None = None,
     idle: dict[Address, http.client.HTTPConnection] | None = None,
 ) -> Response:  # fmt: skip
-    """Send a request, and read the whole answer. ``timeout`` is in seconds, 0 for none. ``idle`` has connections that
-    can be used, and where they are put afterwards.
+    """Send a request and read the whole response. Raises TransportError on failure.
 
-    Raises TransportError.
+    ``timeout`` is in seconds, and 0 means none. ``idle`` is a pool: a connection is taken from it and returned
+    afterwards.
     """
     with (
-        _opened(address, tls, method, target, headers, body, timeout, proxy, idle) as answer,
+        _opened(address, tls, method, target, headers, body, timeout, proxy, idle) as raw_response,
         _explained(address, timeout),
     ):
-        response = Response(answer.status, _lower(answer), answer.read(MAX_BODY + 1))
+        response = Response(raw_response.status, _lower(raw_response), raw_response.read(MAX_BODY + 1))
     if len(response.body) > MAX_BODY:
         raise TransportError(f"the answer is longer than {MAX_BODY} bytes")
     if response.status == 400 and address.scheme == "http" and b"HTTP request to an HTTPS server" in response.body:
@@ -195,34 +196,36 @@ def stream(
     timeout: float,
     proxy: Proxy | None = None,
 ) -> Iterator[tuple[Response, Iterator[bytes]]]:
-    """Send a request, and yield the lines of the answer as they arrive. An error is read as a whole.
+    """Send a request, and yield the response and an iterator over its lines. An error response is read in full.
 
-    ``timeout`` is the longest pause between lines, in seconds. Raises TransportError.
+    ``timeout`` is the longest pause between lines, in seconds. Raises TransportError on failure.
     """
 
-    def lines(answer: http.client.HTTPResponse) -> Iterator[bytes]:
+    def lines(response: http.client.HTTPResponse) -> Iterator[bytes]:
         with _explained(address, timeout):
-            yield from iter(answer.readline, b"")
+            yield from iter(response.readline, b"")
 
-    with _opened(address, tls, method, target, headers, None, timeout, proxy) as answer:
-        if answer.status < 400:
-            yield Response(answer.status, _lower(answer), b""), lines(answer)
+    with _opened(address, tls, method, target, headers, None, timeout, proxy) as response:
+        if response.status < 400:
+            yield Response(response.status, _lower(response), b""), lines(response)
             return
         with _explained(address, timeout):
-            refusal = answer.read(MAX_BODY)
-        yield Response(answer.status, _lower(answer), refusal), iter(())
+            error_body = response.read(MAX_BODY)
+        yield Response(response.status, _lower(response), error_body), iter(())
 
 
 def _lines(headers: Headers) -> Mapping[str, str]:
+    """Convert headers to a message object that can repeat a name and sends its values as UTF-8."""
     lines = http.client.HTTPMessage()
-    for name, given in headers.items():
-        for text in (given,) if isinstance(given, str) else given:
-            lines[name] = text.encode().decode("latin-1")  # which sends these bytes
+    for name, value in headers.items():
+        for text in (value,) if isinstance(value, str) else value:
+            # http.client encodes as Latin-1, which restores the UTF-8 bytes
+            lines[name] = text.encode().decode("latin-1")
     return cast(Mapping[str, str], lines)
 
 
-def _lower(answer: http.client.HTTPResponse) -> dict[str, str]:
-    return {name.lower(): value for name, value in answer.getheaders()}
+def _lower(response: http.client.HTTPResponse) -> dict[str, str]:
+    return {name.lower(): value for name, value in response.getheaders()}
 
 
 @contextmanager
@@ -231,7 +234,10 @@ def _opened(
     body: bytes | IO[bytes] | None, timeout: float, proxy: Proxy | None,
     idle: dict[Address, http.client.HTTPConnection] | None = None,
 ) -> Iterator[http.client.HTTPResponse]:  # fmt: skip
-    """Send a request, and yield the answer before its body is read."""
+    """Send a request on a pooled or new connection, and yield the response before its body is read.
+
+    The connection goes back to ``idle`` if the body was read completely, and is closed otherwise.
+    """
     connection = None if idle is None else idle.pop(address, None)
     if connection is not None and (connection.sock is None or select.select([connection.sock], [], [], 0)[0]):
         connection.close()  # the server has closed it
@@ -241,12 +247,12 @@ def _opened(
         target, headers = address.text + target, {**headers, **proxy.headers}
     try:
         with _explained(address, timeout, proxy):
-            # the server stops reading when it rejects a request, but has already answered
+            # The server stops reading when it rejects a request, but its response can still be read.
             with suppress(BrokenPipeError):
                 connection.request(method, target, body, _lines(headers))
-            answer = connection.getresponse()
-        yield answer
-        if idle is not None and answer.isclosed() and not answer.will_close:  # it was read to its end
+            response = connection.getresponse()
+        yield response
+        if idle is not None and response.isclosed() and not response.will_close:  # it was read to its end
             idle[address] = connection
     finally:
         if idle is None or idle.get(address) is not connection:
@@ -258,14 +264,16 @@ def _connection(address: Address, tls: TLS, timeout: float | None, proxy: Proxy 
         return _UnixConnection(address.host, timeout)
     if address.scheme == "https":
         return _TLSConnection(address, tls, timeout, proxy)
-    first = proxy.address if proxy else address
-    return http.client.HTTPConnection(first.host, first.port, timeout=timeout)
+    peer = proxy.address if proxy else address
+    return http.client.HTTPConnection(peer.host, peer.port, timeout=timeout)
 
 
 @contextmanager
 def _explained(address: Address, timeout: float, proxy: Proxy | None = None) -> Iterator[None]:
-    """Convert errors of the connection to TransportError. Only use it for reads and writes of the connection, because
-    errors with other files would be converted too."""
+    """Convert connection errors raised in the block to TransportError.
+
+    Use it only around socket I/O, because errors of other files would be converted too.
+    """
     try:
         yield
     except ssl.SSLError as e:
@@ -292,6 +300,7 @@ def _load_directory(context: ssl.SSLContext, directory: str) -> None:
 
 
 def _dial_reason(error: OSError, address: Address) -> str:
+    """Format a connection error like Go's dialer, with a hint if the default address was used."""
     reason = (error.strerror or str(error)).lower()
     if address.scheme == "unix":
         return f"dial unix {address.host}: connect: {reason}"
@@ -307,6 +316,7 @@ _UNTRUSTED = (_SELF_SIGNED, 19, 20, 21)  # and for unknown issuers
 
 
 def _tls_reason(error: ssl.SSLError, address: Address) -> str:
+    """Format a TLS error, with a hint for an untrusted CA or a server that uses plain HTTP."""
     if isinstance(error, ssl.SSLCertVerificationError):
         hint = "\nTo trust its CA, set VAULT_CACERT to the CA's certificate." if error.verify_code in _UNTRUSTED else ""
         if error.verify_code == _SELF_SIGNED:
@@ -319,18 +329,20 @@ def _tls_reason(error: ssl.SSLError, address: Address) -> str:
 
 
 def _plain_reason(error: Exception, address: Address) -> str:
+    """Format an HTTP protocol error, detecting a local server that expects HTTPS."""
     if address.scheme == "http" and address.loopback and _answers_tls(address):
         return _is_tls(address)
     return f"http: {str(error) or type(error).__name__}"
 
 
 def _is_tls(address: Address) -> str:
+    """Return the error message for an HTTP request to a server that expects HTTPS."""
     hint = f"\nThe server speaks HTTPS. Set VAULT_ADDR={address.text.replace('http:', 'https:', 1)}"
     return "http: server gave HTTPS response to HTTP client" + (hint if address.loopback else "")
 
 
 def _answers_tls(address: Address) -> bool:
-    """Whether a TLS handshake with the server succeeds. Nothing else is sent."""
+    """Return whether a TLS handshake with the server succeeds. No request is sent."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

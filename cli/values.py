@@ -1,4 +1,4 @@
-"""Formats values like the original: Go's text of a value, tables, JSON and YAML."""
+"""Formats values as the Vault CLI does: in Go's notation, as tables, as JSON and as YAML."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from json.encoder import encode_basestring
 from typing import Any
 
-_LONG = 1000  # digits from which Python may refuse to convert a number
+_LONG = 1000  # Python may refuse to convert longer integers
 
 
 class Decimal(float):
@@ -23,15 +23,17 @@ class Decimal(float):
 
 
 def loads(content: str | bytes) -> Any:
-    """Decode JSON. Numbers keep all digits. Raises ValueError."""
+    """Decode JSON, preserving all digits of numbers. Raises ValueError if it is invalid."""
     return json.loads(content, parse_int=_integer, parse_float=Decimal, parse_constant=_no_number)
 
 
 def _integer(literal: str) -> int | Decimal:
+    """Parse a JSON integer. One that is too long for ``int`` is kept as a literal."""
     return int(literal) if len(literal) < _LONG else Decimal(literal)
 
 
 def _no_number(name: str) -> None:
+    """Raise ValueError for NaN and Infinity, which are not valid JSON."""
     raise ValueError(f"{name} is not a number in JSON")
 
 
@@ -71,7 +73,7 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def to_json(value: Any, indent: str = "") -> str:
-    """Indented JSON like Go's. Maps keep their order, and ``<>&`` are escaped."""
+    """Encode ``value`` as indented JSON like Go does. Maps keep their order, and ``<>&`` are escaped."""
     inner = indent + "  "
     if isinstance(value, Mapping):
         if not value:
@@ -88,7 +90,7 @@ def to_json(value: Any, indent: str = "") -> str:
 
 
 def wire(value: Any) -> str:
-    """JSON on one line, for requests."""
+    """Encode ``value`` as single-line JSON for a request body, preserving key order and number literals."""
     if isinstance(value, Mapping):
         return "{" + ",".join(f"{encode_basestring(str(key))}:{wire(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list | tuple):
@@ -97,19 +99,19 @@ def wire(value: Any) -> str:
 
 
 def compact(value: Any) -> str:
-    """JSON on one line, with sorted keys."""
+    """Encode ``value`` as single-line JSON with sorted keys and ``<>&`` escaped."""
     return wire(ordered(value)).translate(_ESCAPES)
 
 
 def ordered(value: Any) -> Any:
-    """Sort the keys of all maps in ``value``, as Go does."""
+    """Return a copy of ``value`` with the keys of all maps sorted, as Go does."""
     if isinstance(value, Mapping):
         return {key: ordered(value[key]) for key in sorted(value)}
     return [ordered(item) for item in value] if isinstance(value, list) else value
 
 
 def to_yaml(value: Any) -> str:
-    """YAML with sorted maps, lists without indentation, and ambiguous strings in double quotes."""
+    """Encode ``value`` as YAML with sorted maps, unindented lists, and ambiguous strings in double quotes."""
     from .yaml_text import dump
 
     return dump(value)
@@ -119,4 +121,5 @@ _ESCAPES = str.maketrans({"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u202
 
 
 def _string(value: str) -> str:
+    """Encode a JSON string with Go's HTML-safe escapes."""
     return encode_basestring(value).translate(_ESCAPES)

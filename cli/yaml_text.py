@@ -1,4 +1,4 @@
-"""Formats YAML like the original. This is a separate module because importing a YAML library takes long."""
+"""Formats YAML as the Vault CLI does. This is a separate module because the YAML library is slow to import."""
 
 from __future__ import annotations
 
@@ -31,21 +31,23 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _string(dumper: _Dumper, value: str) -> yaml.Node:
+    """Represent a string as a literal block if it has several lines, and in double quotes if it is ambiguous."""
     if "\n" in value and "\x85" not in value:
         return dumper.represent_scalar("tag:yaml.org,2002:str", value, style="|")
     resolved: str = dumper.resolve(yaml.ScalarNode, value, (True, False))  # type: ignore[no-untyped-call]
-    # a line break in YAML
-    doubtful = resolved != "tag:yaml.org,2002:str" or _DOUBTFUL.fullmatch(value) or "\x85" in value
-    return dumper.represent_scalar("tag:yaml.org,2002:str", value, style='"' if doubtful else None)
+    # U+0085 is a line break in YAML.
+    ambiguous = resolved != "tag:yaml.org,2002:str" or _DOUBTFUL.fullmatch(value) or "\x85" in value
+    return dumper.represent_scalar("tag:yaml.org,2002:str", value, style='"' if ambiguous else None)
 
 
 def _decimal(dumper: _Dumper, value: float) -> yaml.Node:
+    """Represent a float as Go does: as an integer if it is whole and small enough."""
     if value.is_integer() and abs(value) < _EXPONENT:
         return dumper.represent_int(int(value))
-    written = repr(float(value))
-    if "." not in written:  # YAML 1.1 parses 1e-05 as a string, and 1.0e-05 as a number
-        written = written.replace("e", ".0e").replace("inf", ".inf")
-    return dumper.represent_scalar("tag:yaml.org,2002:float", written)
+    text = repr(float(value))
+    if "." not in text:  # YAML 1.1 parses 1e-05 as a string, and 1.0e-05 as a number
+        text = text.replace("e", ".0e").replace("inf", ".inf")
+    return dumper.represent_scalar("tag:yaml.org,2002:float", text)
 
 
 def _represent_binary(dumper: _Dumper, data: bytes) -> yaml.Node:
@@ -62,14 +64,15 @@ _Dumper.add_multi_representer(float, _decimal)  # only subclasses of float, whic
 
 
 def natural(key: str) -> list[tuple[int, int | str]]:
-    """Sort key that orders ``s2`` before ``s10``."""
+    """Return a natural sort key, which orders ``s2`` before ``s10``."""
     parts = re.split(r"([0-9]+)", key)
     return [(0, int(part)) if "0" <= part[0] <= "9" else (1, part) for part in parts if part]
 
 
 def dump(value: Any) -> str:
-    written = str(yaml.dump(_sorted(value), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=2**31))
-    return written.removesuffix("...\n") if written.endswith("\n...\n") else written
+    """Encode ``value`` as YAML, with map keys in natural order and without a document end marker."""
+    text = str(yaml.dump(_sorted(value), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=2**31))
+    return text.removesuffix("...\n") if text.endswith("\n...\n") else text
 
 
 def _sorted(value: Any) -> Any:

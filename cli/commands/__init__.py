@@ -1,1 +1,1 @@
-"""The commands that talk to a server. Each file has the handlers and declarations for one noun."""
+"""The CLI commands. Each module has the handlers and declarations of one command or group of commands."""

@@ -1,4 +1,4 @@
-"""``apply`` and ``plan``: make a server have what files describe."""
+"""``apply`` and ``plan``: reconcile a server with the declarative configuration in a directory."""
 
 from __future__ import annotations
 
@@ -22,25 +22,28 @@ _SIGNS = {"create": "+", "update": "~", "delete": "-"}
 
 
 def plan(run: Invocation) -> int:
-    found = _run(run, makes=False)
+    """Print the changes that ``apply`` would make. With ``-detailed-exitcode``, return 2 if there are any."""
+    result = _run(run, makes=False)
     if run.table:
-        for change in found.changes:
+        for change in result.changes:
             print(_line(change))
-        print(_summary(found, "to create", "to change", "to delete"))
+        print(_summary(result, "to create", "to change", "to delete"))
     else:
-        run.data({"changes": [each.shown() for each in found.changes], "unchanged": found.unchanged})
-    _report(found.problems, 1)
-    return 2 if found.changes and run.flags.on("detailed-exitcode") else 0
+        run.data({"changes": [change.shown() for change in result.changes], "unchanged": result.unchanged})
+    _report(result.problems, 1)
+    return 2 if result.changes and run.flags.on("detailed-exitcode") else 0
 
 
 def apply(run: Invocation) -> int:
-    found = _run(run, makes=True)
-    print(_summary(found, "created", "changed", "deleted"))
-    _report(found.problems, 2)
+    """Reconcile the server with the configuration directory, and print a summary of the changes."""
+    result = _run(run, makes=True)
+    print(_summary(result, "created", "changed", "deleted"))
+    _report(result.problems, 2)
     return 0
 
 
 def _run(run: Invocation, *, makes: bool) -> Plan:
+    """Load the configuration and plan it. With ``execute``, also apply it. Raises CommandError on failure."""
     from ...server.apply.api import Refused
     from ...server.apply.entry import FolderError
 
@@ -50,59 +53,70 @@ def _run(run: Invocation, *, makes: bool) -> Plan:
         raise CommandError(str(error), 1) from None
 
 
-async def _planned(run: Invocation, folder: Folder, *, makes: bool) -> Plan:
-    """The plan. If ``makes``, its changes are those that were made, and its problems also those of making them."""
+async def _planned(run: Invocation, configuration: Folder, *, makes: bool) -> Plan:
+    """Compute the plan, and apply it if ``execute`` is set.
+
+    After applying, the returned plan lists only the changes that were made, and includes the errors of those that
+    failed.
+    """
     from ...server.apply.applying import Applier
     from ..http_api import HttpApi
 
-    made: list[Change] = []
+    applied: list[Change] = []
 
-    def done(change: Change) -> None:
-        made.append(change)
+    def record_change(change: Change) -> None:
+        applied.append(change)
         print(_line(change), flush=True)
 
     api = HttpApi(run.client, terminal.warn)
     try:
-        applier = Applier(api, folder, done)
-        found = await applier.plan()
+        applier = Applier(api, configuration, record_change)
+        result = await applier.plan()
         if makes:
-            await asyncio.to_thread(_confirm, run, found.changes)
-            found.problems += await applier.apply(found)
-            found.changes = made
-        return found
+            await asyncio.to_thread(_confirm, run, result.changes)
+            result.problems += await applier.apply(result)
+            result.changes = applied
+        return result
     finally:
         api.close()
 
 
 def _confirm(run: Invocation, changes: Sequence[Change]) -> None:
-    """Let a person at a terminal see first what is deleted, and cannot simply be written again."""
+    """Ask for confirmation before deleting data that the configuration cannot recreate, unless ``-yes`` is set.
+
+    There is no prompt without a terminal. Raises CommandError if the user declines, or if the files may be missing only
+    temporarily.
+    """
     from ...server.apply.checkout import replacing
 
-    lost = [change for change in changes if change.loses != "nothing"]
-    if not lost or run.flags.on("yes"):
+    destructive = [change for change in changes if change.loses != "nothing"]
+    if not destructive or run.flags.on("yes"):
         return
     if reason := replacing(Path(run.args[0])):
-        raise CommandError(f"Nothing was changed. {lost[0].name} may only be missing for a moment: {reason}", 1)
+        raise CommandError(f"Nothing was changed. {destructive[0].name} may only be missing for a moment: {reason}", 1)
     if not sys.stdin.isatty():
         return
-    print("\n".join(map(_line, lost)))
-    what, them = ("this object", "it") if len(lost) == 1 else (f"these {len(lost)} objects", "them")
-    if not terminal.agreed(f"No file describes {what}. Delete {them}, with everything inside?"):
+    print("\n".join(map(_line, destructive)))
+    objects, pronoun = ("this object", "it") if len(destructive) == 1 else (f"these {len(destructive)} objects", "them")
+    if not terminal.agreed(f"No file describes {objects}. Delete {pronoun}, with everything inside?"):
         raise CommandError("Nothing was changed.", 1)
 
 
 def described(run: Invocation) -> Folder:
-    """What is in the files that the command names. Raises FolderError."""
+    """Load the configuration directory named by the first argument, with ``-var`` and ``-var-file`` applied.
+
+    Raises FolderError if the files are invalid.
+    """
     from ...server.apply.files import load, values
 
-    given: dict[str, Any] = {}
+    variables: dict[str, Any] = {}
     for file in run.flags.texts("var-file"):
-        given |= values(Path(file))
+        variables |= values(Path(file))
     try:
-        given |= pairs.parse([f"{name}={value}" for name, value in run.flags.pairs("var").items()])
+        variables |= pairs.parse([f"{name}={value}" for name, value in run.flags.pairs("var").items()])
     except pairs.PairError as error:
         raise CommandError(f"-var: {error}", 1) from None
-    return load(Path(run.args[0]), given, anywhere=True)
+    return load(Path(run.args[0]), variables, anywhere=True)
 
 
 def _line(change: Change) -> str:
@@ -110,13 +124,15 @@ def _line(change: Change) -> str:
     return f"{_SIGNS[change.action]} {change.name}{fields}"
 
 
-def _summary(found: Plan, *words: str) -> str:
-    counts = [sum(each.action == action for each in found.changes) for action in _SIGNS]
-    parts = [f"{count} {word}" for count, word in zip(counts, words, strict=True) if count]
-    return f"{', '.join(parts) or 'No changes'}. {found.unchanged} unchanged."
+def _summary(result: Plan, *labels: str) -> str:
+    """Format the number of changes of each kind. ``labels`` name the created, updated and deleted objects."""
+    counts = [sum(change.action == action for change in result.changes) for action in _SIGNS]
+    parts = [f"{count} {label}" for count, label in zip(counts, labels, strict=True) if count]
+    return f"{', '.join(parts) or 'No changes'}. {result.unchanged} unchanged."
 
 
 def _report(problems: Sequence[Problem], code: int) -> None:
+    """Raise a CommandError with exit code ``code`` that lists the problems, if there are any."""
     if problems:
         raise CommandError("\n".join(f"! {problem}" for problem in problems), code)
 

@@ -13,6 +13,7 @@ from .data import data_argument
 
 
 def list_(run: Invocation) -> int:
+    """List the enabled audit devices. In table format, return exit code 2 if there are none."""
     with run.failing("Error listing audits"):
         devices = run.client.entries("sys/audit")
     if not run.table:
@@ -33,6 +34,7 @@ def list_(run: Invocation) -> int:
 
 
 def enable(run: Invocation) -> int:
+    """Enable an audit device of the given type, with the K=V arguments as its options."""
     if not run.args:
         raise CommandError(
             "Error enabling audit device: audit type missing. Valid types include 'file', 'socket' and 'syslog'.", 1
@@ -48,6 +50,7 @@ def enable(run: Invocation) -> int:
 
 
 def disable(run: Invocation) -> int:
+    """Disable the audit device at the given path."""
     path = run.args[0].strip().strip("/")
     with run.failing("Error disabling audit device"):
         run.client.delete(f"sys/audit/{path}")
@@ -55,6 +58,7 @@ def disable(run: Invocation) -> int:
 
 
 def _machine(device: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of an audit device for JSON or YAML output."""
     keys = ("type", "description", "options", "local", "path")
     return {key: values.ordered(device.get(key)) for key in keys}
 

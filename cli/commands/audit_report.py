@@ -1,4 +1,4 @@
-"""``audit report``: what was unusual in an audit log, and who has read a secret."""
+"""``audit report``: find anomalies in an audit log, or list the readers of a secret."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 
 def report(run: Invocation) -> int:
+    """Analyze audit log files: print their anomalies or, with ``-path``, the readers of a secret."""
     from ...server.anomalies.log import AuditLog, Unreadable
 
     log = AuditLog(run.args)
@@ -24,62 +25,68 @@ def report(run: Invocation) -> int:
     except Unreadable as error:
         raise CommandError(str(error), 1) from None
     if log.damaged:
-        named = "\n".join(f"  {each}" for each in log.damage)
-        terminal.warn(f"{log.damaged:,} lines have no audit entry, and were skipped. The first ones:\n{named}")
+        locations = "\n".join(f"  {location}" for location in log.damage)
+        terminal.warn(f"{log.damaged:,} lines have no audit entry, and were skipped. The first ones:\n{locations}")
     return code
 
 
 def _readers(run: Invocation, log: AuditLog, secret: str) -> int:
+    """Print the identities that read the path ``secret`` according to the log, most recent first."""
     from ...framework.clock import rfc3339
     from ...server.anomalies.access import Readers
 
     secret = secret.lstrip("/").removeprefix("v1/")
     readers = Readers(secret)
-    begins = float("inf")
+    log_start = float("inf")
     for access in log:
         readers.see(access)
-        begins = min(begins, access.time)
+        log_start = min(log_start, access.time)
     _check(log)
-    found: list[dict[str, Any]] = [
+    records: list[dict[str, Any]] = [
         {
-            "last_read": rfc3339(each.last.time),
-            "identity": each.last.name,
-            "entity_id": each.last.entity_id,
-            "address": each.last.address,
-            "reads": each.reads,
-            "first_read": rfc3339(each.first),
+            "last_read": rfc3339(reader.last.time),
+            "identity": reader.last.name,
+            "entity_id": reader.last.entity_id,
+            "address": reader.last.address,
+            "reads": reader.reads,
+            "first_read": rfc3339(reader.first),
         }
-        for each in readers.newest_first()
+        for reader in readers.newest_first()
     ]
     if not run.table:
-        return run.data({"path": secret, "entries": log.entries, "readers": found})
-    if not found:
-        what = f"anything below {secret}" if secret.endswith("/") else secret
-        mount = "" if "/" in secret else " The path of a secret begins with its mount, such as secret/."
-        return run.say(f"Nobody has read {what} since {rfc3339(begins)}, when these files begin.{mount}")
-    rows = [(each["last_read"], each["identity"], each["address"], str(each["reads"])) for each in found]
+        return run.data({"path": secret, "entries": log.entries, "readers": records})
+    if not records:
+        subject = f"anything below {secret}" if secret.endswith("/") else secret
+        mount_hint = "" if "/" in secret else " The path of a secret begins with its mount, such as secret/."
+        return run.say(f"Nobody has read {subject} since {rfc3339(log_start)}, when these files begin.{mount_hint}")
+    rows = [(record["last_read"], record["identity"], record["address"], str(record["reads"])) for record in records]
     return run.rows(rows, ("Last Read", "Identity", "Address", "Reads"))
 
 
 def _unusual(run: Invocation, log: AuditLog) -> int:
+    """Run anomaly detection on the log and print the findings."""
     from ...server.anomalies.detector import findings
     from ...server.config.model import AnomalyDetectionConfig
 
     learning_period = run.flags.number("learning-period") / durations.SECOND
-    found = [each.shown() for each in findings(log, AnomalyDetectionConfig(learning_period=learning_period))]
+    anomalies = [finding.shown() for finding in findings(log, AnomalyDetectionConfig(learning_period=learning_period))]
     _check(log)
     if not run.table:
-        return run.data({"entries": log.entries, "findings": found})
-    if not found:
+        return run.data({"entries": log.entries, "findings": anomalies})
+    if not anomalies:
         return run.say(f"Nothing was unusual in {log.entries:,} entries.")
-    rows = [(each["time"], each["kind"], each["identity"], each["address"], each["reason"]) for each in found]
+    rows = [
+        (finding["time"], finding["kind"], finding["identity"], finding["address"], finding["reason"])
+        for finding in anomalies
+    ]
     return run.rows(rows, ("Time", "Kind", "Identity", "Address", "Reason"))
 
 
 def _check(log: AuditLog) -> None:
+    """Raise CommandError if the log contains no valid audit entries."""
     if not log.entries:
-        where = "\n".join(f"  {each}" for each in log.damage)
-        raise CommandError(f"There are no audit entries.\n{where}".rstrip(), 1)
+        locations = "\n".join(f"  {location}" for location in log.damage)
+        raise CommandError(f"There are no audit entries.\n{locations}".rstrip(), 1)
 
 
 REPORT = Command(

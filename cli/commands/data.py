@@ -20,25 +20,28 @@ FORCE = Flag("force", "bool", "Write without key=value pairs.", aliases=("f",))
 
 
 def path_argument(text: str) -> str:
+    """Strip surrounding whitespace and slashes from a path argument."""
     return text.strip().strip("/")
 
 
 def data_argument(arguments: list[str]) -> dict[str, Any]:
+    """Parse K=V arguments into a request body. Raises CommandError if they are invalid."""
     try:
         return pairs.parse(arguments)
     except pairs.PairError as e:
         raise CommandError(f"Failed to parse K=V data: {e}", 1) from e
 
 
-def query_argument(arguments: list[str], what: str = "K=V data") -> dict[str, list[str]]:
+def query_argument(arguments: list[str], description: str = "K=V data") -> dict[str, list[str]]:
+    """Parse K=V arguments into query parameters. Raises CommandError, naming ``description``, if they are invalid."""
     try:
         return pairs.strings(arguments)
     except pairs.PairError as e:
-        raise CommandError(f"Failed to parse {what}: {e}", 1) from e
+        raise CommandError(f"Failed to parse {description}: {e}", 1) from e
 
 
 def _snapshot(run: Invocation) -> dict[str, list[str]]:
-    """The query for ``-snapshot-id``. A server without loaded snapshots refuses it."""
+    """Return the query parameter for ``-snapshot-id``, if it is set. A server without loaded snapshots rejects it."""
     return {"read_snapshot_id": [run.flags.text("snapshot-id")]} if run.flags.given("snapshot-id") else {}
 
 
@@ -69,6 +72,7 @@ def patch(run: Invocation) -> int:
 
 
 def _write(run: Invocation, method: str) -> int:
+    """Send the K=V arguments to the path with PUT or PATCH, complete any MFA challenge, and print the response."""
     path, arguments = path_argument(run.args[0]), run.args[1:]
     if not arguments and not run.flags.on("force"):
         raise CommandError("Must supply data or use -force", 1)
@@ -79,7 +83,7 @@ def _write(run: Invocation, method: str) -> int:
             secret = second_factor.validate(run, secret) or secret
     field = run.flags.text("field")
     if secret is None and field:
-        return 0  # a script would take any text for the value
+        return 0  # print nothing, because a script would treat any output as the value
     if secret is None or (run.table and not field and not any(secret.get(part) for part in ANSWERED)):
         return run.success(f"Data written to: {path}")
     return run.secret(secret, field)
@@ -104,44 +108,48 @@ def scan(run: Invocation) -> int:
 
 
 def listing(run: Invocation, path: str, scan: bool) -> int:
-    """List the keys under ``path``. With ``-detailed``, there is a column for each detail in the answer."""
+    """List and print the keys under ``path``, recursively if ``scan`` is set. Returns the exit code."""
     after, limit = run.flags.text("after"), run.flags.number("limit")
     query: dict[str, Any] = {"after": after, "limit": limit if limit > 0 else -1} if after or limit > 0 else {}
     query |= _snapshot(run)
     with run.failing(f"Error {'scanning' if scan else 'listing'} {path}"):
         secret = run.client.list(path, query, scan)
     if run.table and secret and secret.get("warnings") and secret.get("data") is None:
-        run.warnings(secret)  # such as that "kv list" is the right command here
+        run.warnings(secret)  # e.g. a warning to use "kv list" for this path
         return 0  # as in Vault
     return keys(run, secret, path)
 
 
 def keys(run: Invocation, secret: Secret | None, path: str) -> int:
-    """Print the answer to a LIST request."""
+    """Print the keys of a LIST response. With ``-detailed``, add a column for each field of ``key_info``.
+
+    If there are no keys, the command fails with exit code 2.
+    """
     data = (secret or {}).get("data") or {}
     if secret and secret.get("wrap_info"):
         return run.secret(secret)
     if run.format in ("json", "yaml") and run.flags.on("detailed") and secret:
         return run.secret(secret)
-    found = data.get("keys")
-    if not found:
+    key_names = data.get("keys")
+    if not key_names:
         if not run.table:
             run.data({})
             return 2
         run.warnings(secret)
         raise CommandError(f"No value found at {path}")
     if not run.table:
-        return run.data(found)
+        return run.data(key_names)
     run.warnings(secret)
     details = data.get("key_info") if run.flags.on("detailed") else None
     if not details:
-        return run.say("\n".join(["Keys", "----", *sorted(found)]))
-    names = sorted({name for info in details.values() for name in info})
-    body = [[key, *(values.text(details.get(key, {}).get(name)) for name in names)] for key in found]
-    return run.rows(body, ["Keys", *names])
+        return run.say("\n".join(["Keys", "----", *sorted(key_names)]))
+    columns = sorted({name for info in details.values() for name in info})
+    body = [[key, *(values.text(details.get(key, {}).get(name)) for name in columns)] for key in key_names]
+    return run.rows(body, ["Keys", *columns])
 
 
 def unwrap(run: Invocation) -> int:
+    """Unwrap and print a wrapped response. Without a client token, authenticate with the wrapping token itself."""
     client = run.client
     token = run.args[0].strip() if run.args else ""
     body: dict[str, str] | None = {"token": token} if token else None

@@ -1,4 +1,4 @@
-"""``debug``: collect information about a server for some minutes, in one package for troubleshooting.
+"""``debug``: capture information about a server over a period, and write it to a bundle for troubleshooting.
 
 The files have the same names and format as those of ``vault debug``, so the same tools can read them. Profiles are
 text.
@@ -32,17 +32,17 @@ _POLLED = {
     "requests": ("requests.json", {"in_flight_requests": "sys/in-flight-req"}),
     "server-status": ("server_status.json", {"health": "sys/health", "seal": "sys/seal-status"}),
 }
-"""For each target, its file, and the parts of an entry: by name, the path that is read. With the name "", the answer is
+"""Maps each target to its file and to the API paths that make up one entry, by key. The response for the key "" is
 merged into the entry."""
 _WHATEVER_STATE = {"sealedcode": 299, "uninitcode": 299, "standbyok": "true"}
 _PROFILES = {"goroutine": "sys/pprof/goroutine", "heap": "sys/pprof/heap"}
 _TARGETS = (*_POLLED, "pprof", "log")
-_PATIENCE = 10.0  # seconds to wait for the start of the log
+_PATIENCE = 10.0  # how long to wait for the log stream to start
 _SHORTEST = 5 * durations.SECOND
 
 
 class Package:
-    """The files of a package. They are small, and are kept in memory until they are written."""
+    """The files of a debug bundle. They are small, so they are kept in memory until the bundle is written."""
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
@@ -50,19 +50,21 @@ class Package:
         self._answers: dict[str, list[Any]] = {}
 
     def poll(self, run: Invocation, target: str) -> None:
-        """Read the paths of a target, and add the answers to its file as a new entry. Errors are recorded, and the
-        capture continues."""
+        """Read the API paths of a target, and append the responses to its file as one entry.
+
+        Errors are recorded, and the capture continues.
+        """
         file, parts = _POLLED[target]
         entry: dict[str, Any] = {}
         for name, path in parts.items():
             with self.noting(target):
-                answer = run.client.answer("GET", path, query=_WHATEVER_STATE if name == "health" else {})
-                entry |= {name: answer} if name else answer
+                response = run.client.answer("GET", path, query=_WHATEVER_STATE if name == "health" else {})
+                entry |= {name: response} if name else response
         if entry:
             self._answers.setdefault(file, []).append(entry | {"timestamp": entry.get("timestamp") or _now()})
 
     def profile(self, run: Invocation) -> None:
-        """Add the current profiles, in a new directory."""
+        """Fetch the goroutine and heap profiles, and add them under a directory named after the current time."""
         directory = _now().replace(":", "-")
         for name, path in _PROFILES.items():
             with self.noting(f"pprof.{name}"):
@@ -70,132 +72,135 @@ class Package:
 
     @contextlib.contextmanager
     def noting(self, target: str) -> Iterator[None]:
+        """Catch a ClientError raised in the block, and record it as an error of ``target``."""
         try:
             yield
         except ClientError as error:
             self.errors.append({"error": str(error), "target": target, "timestamp": _now()})
 
     def contents(self) -> dict[str, Any]:
-        """The names of the files by directory, for the index."""
+        """Return the bundle's file names grouped by directory, for ``index.json``."""
         names = sorted([*self.files, *self._answers])
-        found: dict[str, Any] = {"files": [name for name in names if "/" not in name]}
+        index: dict[str, Any] = {"files": [name for name in names if "/" not in name]}
         for name in names:
             directory, slash, file = name.partition("/")
             if slash:
-                when = f"{directory[:11]}{directory[11:].replace('-', ':')}"
-                found.setdefault(directory, {"files": [], "timestamp": when})["files"].append(file)
-        return found
+                timestamp = f"{directory[:11]}{directory[11:].replace('-', ':')}"
+                index.setdefault(directory, {"files": [], "timestamp": timestamp})["files"].append(file)
+        return index
 
-    def write(self, place: Path, *, compress: bool) -> None:
-        """Write the files so that only the owner can read them. Raises OSError."""
-        files = self.files | {name: _json(answers) for name, answers in self._answers.items()}
+    def write(self, destination: Path, *, compress: bool) -> None:
+        """Write the bundle as a directory or a .tar.gz file that only the owner can read. Raises OSError on failure."""
+        files = self.files | {name: _json(entries) for name, entries in self._answers.items()}
         if compress:
-            with outputs.writing(str(place)) as raw, tarfile.open(fileobj=raw, mode="w:gz") as archive:
+            with outputs.writing(str(destination)) as raw, tarfile.open(fileobj=raw, mode="w:gz") as archive:
                 for name, content in sorted(files.items()):
-                    entry = tarfile.TarInfo(f"{place.name.removesuffix('.tar.gz')}/{name}")
+                    entry = tarfile.TarInfo(f"{destination.name.removesuffix('.tar.gz')}/{name}")
                     entry.size, entry.mode, entry.mtime = len(content), 0o600, int(time.time())
                     archive.addfile(entry, io.BytesIO(content))
             return
-        place.mkdir(mode=0o700)
+        destination.mkdir(mode=0o700)
         for name, content in files.items():
-            (place / name).parent.mkdir(mode=0o700, exist_ok=True)
-            (place / name).write_bytes(content)
-            (place / name).chmod(0o600)
+            (destination / name).parent.mkdir(mode=0o700, exist_ok=True)
+            (destination / name).write_bytes(content)
+            (destination / name).chmod(0o600)
 
 
 def debug(run: Invocation) -> int:
+    """Capture the selected targets for ``-duration``, and write them to a debug bundle."""
     flags = run.flags
-    asked = [target for text in flags.texts("target") for target in text.split(",")]
-    targets = [target for target in asked if target in _TARGETS] if asked else list(_TARGETS)
-    if unknown := [target for target in asked if target not in _TARGETS]:
+    requested = [target for text in flags.texts("target") for target in text.split(",")]
+    targets = [target for target in requested if target in _TARGETS] if requested else list(_TARGETS)
+    if unknown := [target for target in requested if target not in _TARGETS]:
         terminal.warn(f"-target: {', '.join(unknown)} ignored; use {', '.join(_TARGETS)}")
     if not targets:
         raise CommandError("-target names nothing to collect", 1)
-    lengths = []
+    periods_ns = []
     for name in ("duration", "interval", "metrics-interval"):
-        length = flags.number(name)
-        if length < _SHORTEST:
+        period_ns = flags.number(name)
+        if period_ns < _SHORTEST:
             terminal.warn(f"-{name} is raised to its minimum, 5s")
-        lengths.append(max(length, _SHORTEST))
-    duration, interval, metrics_interval = (each / durations.SECOND for each in lengths)
+        periods_ns.append(max(period_ns, _SHORTEST))
+    duration, interval, metrics_interval = (period_ns / durations.SECOND for period_ns in periods_ns)
     compress = flags.on("compress")
-    place = Path(flags.text("output") or time.strftime("caveau-debug-%Y-%m-%dT%H-%M-%SZ", time.gmtime()))
-    if compress and not place.name.endswith(".tar.gz") and (place.is_dir() or not place.exists()):
-        place = place.with_name(f"{place.name}.tar.gz")
-    if place.exists():
-        raise CommandError(f"{place} already exists", 1)
-    with _writing(place):  # fail before there is anything to lose
-        place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        tempfile.TemporaryFile(dir=place.parent).close()
+    destination = Path(flags.text("output") or time.strftime("caveau-debug-%Y-%m-%dT%H-%M-%SZ", time.gmtime()))
+    if compress and not destination.name.endswith(".tar.gz") and (destination.is_dir() or not destination.exists()):
+        destination = destination.with_name(f"{destination.name}.tar.gz")
+    if destination.exists():
+        raise CommandError(f"{destination} already exists", 1)
+    with _writing(destination):  # check that the destination is writable before capturing anything
+        destination.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=destination.parent).close()
     with run.failing("Error reading the server's status"):
         health = run.client.answer("GET", "sys/health", query=_WHATEVER_STATE)
-    package, began = Package(), _now()
+    bundle, started_at = Package(), _now()
     run.say(f"==> Starting debug capture of {', '.join(targets)} for {duration:g}s; Ctrl-C ends it early")
-    watched = _log_lines(run, package, flags.text("log-format")) if "log" in targets else contextlib.nullcontext()
-    with watched, contextlib.suppress(KeyboardInterrupt):
-        _capture(run, package, targets, duration, interval, metrics_interval)
+    log_capture = _log_lines(run, bundle, flags.text("log-format")) if "log" in targets else contextlib.nullcontext()
+    with log_capture, contextlib.suppress(KeyboardInterrupt):
+        _capture(run, bundle, targets, duration, interval, metrics_interval)
     index = {
         "version": 1, "vault_address": run.client.settings.address.text, "client_version": __version__,
-        "server_version": health.get("version", ""), "timestamp": began, "duration_seconds": int(duration),
+        "server_version": health.get("version", ""), "timestamp": started_at, "duration_seconds": int(duration),
         "interval_seconds": int(interval), "metrics_interval_seconds": int(metrics_interval), "compress": compress,
-        "targets": targets, "output": package.contents(), "errors": package.errors,
+        "targets": targets, "output": bundle.contents(), "errors": bundle.errors,
     }  # fmt: skip
-    package.files["index.json"] = _json(index)
-    with _writing(place):
-        package.write(place, compress=compress)
-    if package.errors:
-        run.say(f"{len(package.errors)} answers are missing. index.json has the reasons.")
-    return run.say(f"Success! Bundle written to: {place}")
+    bundle.files["index.json"] = _json(index)
+    with _writing(destination):
+        bundle.write(destination, compress=compress)
+    if bundle.errors:
+        run.say(f"{len(bundle.errors)} answers are missing. index.json has the reasons.")
+    return run.say(f"Success! Bundle written to: {destination}")
 
 
 @contextlib.contextmanager
-def _writing(place: Path) -> Iterator[None]:
+def _writing(destination: Path) -> Iterator[None]:
+    """Convert an OSError raised in the block to a CommandError that names ``destination``."""
     try:
         yield
     except OSError as error:
-        raise CommandError(f"{place} cannot be written: {error.strerror}", 1) from error
+        raise CommandError(f"{destination} cannot be written: {error.strerror}", 1) from error
 
 
 def _capture(
-    run: Invocation, package: Package, targets: list[str], duration: float, interval: float, metrics_interval: float
+    run: Invocation, bundle: Package, targets: list[str], duration: float, interval: float, metrics_interval: float
 ) -> None:
     """Poll each target at the start and then at its interval, for ``duration`` seconds."""
-    began = time.monotonic()
-    due = {target: began for target in targets if target != "log"}
+    started_at = time.monotonic()
+    due = {target: started_at for target in targets if target != "log"}
     while due:
         now = time.monotonic()
-        for target in [each for each in due if due[each] <= now]:
+        for target in [name for name in due if due[name] <= now]:
             due[target] = now + (metrics_interval if target == "metrics" else interval)
             if target == "pprof":
-                package.profile(run)
+                bundle.profile(run)
             else:
-                package.poll(run, target)
-        if min(due.values()) >= began + duration:
+                bundle.poll(run, target)
+        if min(due.values()) >= started_at + duration:
             break
         time.sleep(max(0.0, min(due.values()) - time.monotonic()))
-    time.sleep(max(0.0, began + duration - time.monotonic()))
+    time.sleep(max(0.0, started_at + duration - time.monotonic()))
 
 
 @contextlib.contextmanager
-def _log_lines(run: Invocation, package: Package, format: str) -> Iterator[None]:
-    """Collect the server's log during the block, in a thread that ends with the program."""
-    kept, begun = io.BytesIO(), threading.Event()
+def _log_lines(run: Invocation, bundle: Package, format: str) -> Iterator[None]:
+    """Stream the server's log into the bundle while the block runs. The daemon thread runs until the process exits."""
+    buffer, started = io.BytesIO(), threading.Event()
 
     def collect() -> None:
         try:
             with (
-                package.noting("log"),
+                bundle.noting("log"),
                 run.client.lines("sys/monitor", {"log_level": "trace", "log_format": format}) as lines,
             ):
-                begun.set()
-                kept.writelines(lines)
+                started.set()
+                buffer.writelines(lines)
         finally:
-            begun.set()
+            started.set()
 
     threading.Thread(target=collect, daemon=True).start()
-    begun.wait(_PATIENCE)
+    started.wait(_PATIENCE)
     yield
-    package.files["caveau.log"] = kept.getvalue()
+    bundle.files["caveau.log"] = buffer.getvalue()
 
 
 def _now() -> str:

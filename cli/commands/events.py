@@ -14,14 +14,16 @@ from ..invocation import Invocation
 
 
 class _TimeIsUp(Exception):
-    pass
+    """Raised by the SIGALRM handler when ``-timeout`` expires."""
 
 
-def _interrupt(number: int, frame: FrameType | None) -> None:
+def _interrupt(signum: int, frame: FrameType | None) -> None:
+    """Handle SIGALRM by raising an exception that stops the subscription."""
     raise _TimeIsUp
 
 
 def subscribe(run: Invocation) -> int:
+    """Print events as JSON lines until ``-timeout`` expires. Raises CommandError if the server closes the stream."""
     query = {"json": "true", "filter": run.flags.text("filter"), "namespaces": run.flags.texts("namespaces")}
     timeout = run.flags.number("timeout") / durations.SECOND
     if sys.platform == "win32":

@@ -1,4 +1,4 @@
-"""``export``: write the files that describe a server."""
+"""``export``: write a server's state as declarative configuration files."""
 
 from __future__ import annotations
 
@@ -16,31 +16,33 @@ if TYPE_CHECKING:
 
 
 def export(run: Invocation) -> int:
+    """Export the server's configuration, and optionally its KV secrets, to a new or empty directory."""
     from ...server.apply import sops
     from ...server.apply.api import Refused
     from ...server.apply.entry import FolderError
     from ...server.apply.exporting import write_files
     from ...server.apply.references import escaped
 
-    folder = Path(run.args[0])
-    if folder.exists() and not (folder.is_dir() and not any(folder.iterdir())):
-        raise CommandError(f"{folder} already has files: name a new folder, and compare the two", 1)
+    directory = Path(run.args[0])
+    if directory.exists() and not (directory.is_dir() and not any(directory.iterdir())):
+        raise CommandError(f"{directory} already has files: name a new folder, and compare the two", 1)
     encrypt = run.flags.on("sops")
     secrets: Files = {}
     try:
         files, secrets = asyncio.run(_read(run, secrets=encrypt or run.flags.on("secrets")))
-        write_files(folder, files, 0o644)
+        write_files(directory, files, 0o644)
         if encrypt:
-            write_files(folder, secrets, 0o600, sops.encrypted)
+            write_files(directory, secrets, 0o600, sops.encrypted)
         else:
-            write_files(folder, escaped(secrets), 0o600)
+            write_files(directory, escaped(secrets), 0o600)
     except (FolderError, Refused) as error:
         raise CommandError(str(error), 1) from None
     count = sum(map(len, [*files.values(), *secrets.values()]))
-    return run.say(f"Success! Described {count} objects in {len(files) + len(secrets)} files in {folder}")
+    return run.say(f"Success! Described {count} objects in {len(files) + len(secrets)} files in {directory}")
 
 
 async def _read(run: Invocation, *, secrets: bool) -> tuple[Files, Files]:
+    """Fetch the contents of the configuration files and of the secret files (empty unless ``secrets`` is set)."""
     from ...server.apply.exporting import Exporter
     from ..http_api import HttpApi
 

@@ -29,9 +29,10 @@ def remove(run: Invocation) -> int:
 
 
 def _change(run: Invocation, level: str | None) -> int:
+    """Set the grant for the path argument to ``level``, or remove the grant if ``level`` is None."""
     api_path, path = f"sys/grants/{_holder(run)}", run.args[0]
     with run.failing(f"Error changing the grant for {path}"):
-        if level is None:  # a typing error must not look as if access had been removed
+        if level is None:  # a typo must not look like a successful removal
             grants = ((run.client.read(api_path) or {}).get("data") or {}).get("grants") or {}
             if path not in grants:
                 raise CommandError(f"There is no grant for {path}. Existing grants: {', '.join(grants) or 'none'}")
@@ -40,6 +41,7 @@ def _change(run: Invocation, level: str | None) -> int:
 
 
 def convert(run: Invocation) -> int:
+    """Replace the policies that the UI of earlier releases generated for a user or group with grants."""
     path = f"sys/grants/convert/{_holder(run)}"
     with run.failing("Error converting policies"):
         response = run.client.write(path, {"dry_run": run.flags.on("dry-run")}, "POST")
@@ -47,6 +49,7 @@ def convert(run: Invocation) -> int:
 
 
 def _show(run: Invocation, response: Secret | None) -> int:
+    """Print the warnings and the grants in a response for one user or group."""
     run.warnings(response)
     data = (response or {}).get("data") or {}
     if not run.table:

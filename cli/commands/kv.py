@@ -20,10 +20,10 @@ CAS = Flag("cas", "int", "Write only if this is the current version; 0 means tha
 
 
 def get(run: Invocation) -> int:
-    place = locate(run, exact=True)
+    location = locate(run, exact=True)
     version = run.flags.number("version")
-    query = {"version": version} if version and place.version == 2 else None
-    path = place.path("data")
+    query = {"version": version} if version and location.version == 2 else None
+    path = location.path("data")
     with run.failing(f"Error reading {path}"):
         secret = run.client.read(path, query)
     if secret is None:
@@ -31,8 +31,8 @@ def get(run: Invocation) -> int:
     field = run.flags.text("field")
     if secret.get("wrap_info"):
         return run.secret(secret, field)
-    data, metadata = halves(secret, path) if place.version == 2 else (secret.get("data") or {}, {})
-    if field and place.version == 2:
+    data, metadata = halves(secret, path) if location.version == 2 else (secret.get("data") or {}, {})
+    if field and location.version == 2:
         if data is None:
             raise CommandError(f"No data found at {path}")
         return run.field({"data": data, **data}.get(field), field, "map")
@@ -41,7 +41,7 @@ def get(run: Invocation) -> int:
     if not run.table:
         return run.secret(secret)
     run.warnings(secret)
-    if place.version == 2:
+    if location.version == 2:
         section("Secret Path", path)
         if metadata:
             titled(run, "Metadata", metadata)
@@ -52,19 +52,20 @@ def get(run: Invocation) -> int:
 
 
 def put(run: Invocation) -> int:
+    """Write a KV secret, and warn about keys of the previous version that the new one lacks."""
     arguments = run.args[1:]
     if not arguments:
         raise CommandError("Must supply data", 1)
     data = data_argument(arguments)
-    place = locate(run)
-    path = place.path("data")
-    dropped = _siblings(run, place, data)
+    location = locate(run)
+    path = location.path("data")
+    dropped = _siblings(run, location, data)
     body: dict[str, Any] = data
-    if place.version == 2:
+    if location.version == 2:
         body = {"data": data, "options": cas_option(run)}
     with run.failing(f"Error writing data to {path}"):
         secret = run.client.write(path, body)
-    code = written(run, secret, path, place)
+    code = written(run, secret, path, location)
     if run.hint and ((secret or {}).get("data") or {}).get("version") == 1:
         terminal.warn(f"\n{run.hint}")
     if dropped:
@@ -76,11 +77,12 @@ def put(run: Invocation) -> int:
 
 
 def cas_option(run: Invocation) -> dict[str, int]:
+    """Return the check-and-set option for a KV v2 write, or an empty dict if ``-cas`` is not set."""
     return {"cas": run.flags.number("cas")} if run.flags.number("cas") > -1 else {}
 
 
-def written(run: Invocation, secret: Secret | None, path: str, place: Place) -> int:
-    """Print the answer to a write."""
+def written(run: Invocation, secret: Secret | None, path: str, location: Place) -> int:
+    """Print the response to a KV write, and return the exit code."""
     if secret is None:
         return run.success(f"Data written to: {path}")
     field = run.flags.text("field")
@@ -92,14 +94,18 @@ def written(run: Invocation, secret: Secret | None, path: str, place: Place) -> 
 
 
 def delete(run: Invocation) -> int:
-    place, chosen = locate(run), versions(run)
-    path = place.path("data")
-    if chosen and place.version == 1:
+    location, version_numbers = locate(run), versions(run)
+    path = location.path("data")
+    if version_numbers and location.version == 1:
         raise CommandError("Deleting versions is not supported on KV Version 1", 1)
-    if is_missing(run, place):
+    if is_missing(run, location):
         terminal.warn(f"{run.hint}\n")
     with run.failing(f"Error deleting {path}"):
-        secret = run.client.write(place.path("delete"), {"versions": chosen}) if chosen else run.client.delete(path)
+        secret = (
+            run.client.write(location.path("delete"), {"versions": version_numbers})
+            if version_numbers
+            else run.client.delete(path)
+        )
     if secret is None:
         return run.success(f"Data deleted (if it existed) at: {path}")
     return run.secret(secret, run.flags.text("field"))
@@ -114,15 +120,16 @@ def destroy(run: Invocation) -> int:
 
 
 def _versions_action(run: Invocation, action: str) -> int:
-    chosen = versions(run)
-    if not chosen:
+    """Undelete or destroy (``action``) the versions in ``-versions``. Raises CommandError on a KV v1 mount."""
+    version_numbers = versions(run)
+    if not version_numbers:
         raise CommandError(f'No versions provided, use the "-versions" flag to specify the version to {action}.', 1)
-    place = locate(run)
-    if place.version == 1:
+    location = locate(run)
+    if location.version == 1:
         raise CommandError(f"{action.title()} not supported on KV Version 1", 1)
-    path = place.path(action)
+    path = location.path(action)
     with run.failing(f"Error writing data to {path}"):
-        secret = run.client.write(path, {"versions": chosen})
+        secret = run.client.write(path, {"versions": version_numbers})
     return run.secret(secret) if secret else run.success(f"Data written to: {path}")
 
 
@@ -151,7 +158,8 @@ def move(run: Invocation) -> int:
     return _transfer(run, "move", "Moved")
 
 
-def _transfer(run: Invocation, action: str, done: str) -> int:
+def _transfer(run: Invocation, action: str, past_tense: str) -> int:
+    """Copy or move (``action``) a secret or folder on the server. ``past_tense`` is the verb of the success message."""
     mount = path_argument(run.flags.text("mount"))
     source, target = ("/".join(filter(None, (mount, path.strip().lstrip("/")))) for path in run.args)
     with run.failing(f"Error: cannot {action} {source} to {target}"):
@@ -160,16 +168,17 @@ def _transfer(run: Invocation, action: str, done: str) -> int:
         return run.secret(secret)
     run.warnings(secret)
     count = (secret.get("data") or {}).get("secrets")
-    return run.success(f"{done} {source} to {target} ({count} {'secret' if count == 1 else 'secrets'})")
+    return run.success(f"{past_tense} {source} to {target} ({count} {'secret' if count == 1 else 'secrets'})")
 
 
 def restore(run: Invocation) -> int:
-    place = locate(run)
-    if place.version == 1:
+    """Restore a KV v2 secret that was deleted together with its metadata."""
+    location = locate(run)
+    if location.version == 1:
         raise CommandError("Version 1 of the engine does not keep deleted secrets", 1)
-    with run.failing(f"Error restoring {place.path('data')}"):
-        run.client.write(place.path("restore"), {}, "POST")
-    return run.success(f"Restored: {place.path('data')}")
+    with run.failing(f"Error restoring {location.path('data')}"):
+        run.client.write(location.path("restore"), {}, "POST")
+    return run.success(f"Restored: {location.path('data')}")
 
 
 def enable_versioning(run: Invocation) -> int:
@@ -186,24 +195,29 @@ def section(title: str, text: str) -> None:
 
 
 def titled(run: Invocation, title: str, data: dict[str, Any], order: Sequence[str] | None = None) -> int:
-    """Print a title above a Key/Value table. Its width depends on the longest key."""
+    """Print a title above a Key/Value table. ``order`` lists the keys to show; the default is all, sorted."""
     print(_padded(title, max(map(len, data), default=0) + len("    Value")))
     return run.rows(envelope.data_rows(data)) if order is None else run.rows([(k, values.text(data[k])) for k in order])
 
 
 def _padded(title: str, width: int) -> str:
+    """Center ``title`` between runs of "=" so that the heading is about ``width`` characters wide."""
     signs = width - len(title) - 2
     signs = 4 if signs <= 0 else signs + signs % 2
     return f"{'=' * (signs // 2)} {title} {'=' * (signs // 2)}"
 
 
-def _siblings(run: Invocation, place: Place, data: dict[str, Any]) -> list[str]:
-    """Keys of the current version that are missing in ``data``. Only checked if the output is a terminal."""
+def _siblings(run: Invocation, location: Place, data: dict[str, Any]) -> list[str]:
+    """Return the keys of the current version that writing ``data`` would drop.
+
+    Returns an empty list if the secret cannot be read, if stdout is not a terminal, in a dry run, or with response
+    wrapping.
+    """
     if not sys.stdout.isatty() or run.client.settings.show or "X-Vault-Wrap-TTL" in run.client.settings.headers:
         return []
     try:
-        secret = run.client.read(place.path("data"))
-        current = halves(secret, "")[0] if place.version == 2 else (secret or {}).get("data")
+        secret = run.client.read(location.path("data"))
+        current = halves(secret, "")[0] if location.version == 2 else (secret or {}).get("data")
     except (ClientError, CommandError):
         return []
     return sorted(set(current or {}) - set(data))

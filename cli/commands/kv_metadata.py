@@ -31,20 +31,20 @@ def get(run: Invocation) -> int:
     if not run.table or secret.get("wrap_info"):
         return run.secret(secret)
     data = dict(secret.get("data") or {})
-    found = data.pop("versions", None)
-    if not isinstance(found, dict) or not all(isinstance(version, dict) for version in found.values()):
+    versions = data.pop("versions", None)
+    if not isinstance(versions, dict) or not all(isinstance(version, dict) for version in versions.values()):
         raise CommandError(f"No value found at {path}")
     run.warnings(secret)
     section("Metadata Path", path)
     titled(run, "Metadata", data)
-    for number in sorted(found, key=lambda number: (len(number), number)):
+    for number in sorted(versions, key=lambda number: (len(number), number)):
         print()
-        titled(run, f"Version {number}", {name: _one_line(value) for name, value in found[number].items()})
+        titled(run, f"Version {number}", {name: _one_line(value) for name, value in versions[number].items()})
     return 0
 
 
 def _one_line(value: Any) -> Any:
-    """Who has written a version, as JSON, which is how Vault's command shows it."""
+    """Encode a dict, such as the author of a version, as compact JSON, as the Vault CLI does. Keep other values."""
     return json.dumps(value, separators=(",", ":"), sort_keys=True) if isinstance(value, dict) else value
 
 
@@ -60,9 +60,9 @@ def patch(run: Invocation) -> int:
 
 
 def delete(run: Invocation) -> int:
-    place = _place(run)
-    path = place.path("metadata")
-    if is_missing(run, place):
+    location = _place(run)
+    path = location.path("metadata")
+    if is_missing(run, location):
         terminal.warn(f"{run.hint}\n")
     with run.failing(f"Error deleting {path}"):
         secret = run.client.delete(path)
@@ -70,27 +70,29 @@ def delete(run: Invocation) -> int:
 
 
 def _place(run: Invocation) -> Place:
-    place = locate(run)
-    if place.version == 1:
+    """Resolve the secret named by the first argument. Raises CommandError if its mount is KV v1."""
+    location = locate(run)
+    if location.version == 1:
         raise CommandError("Metadata not supported on KV Version 1", 1)
-    return place
+    return location
 
 
 def _settings(run: Invocation) -> dict[str, Any]:
-    """The settings from the command line. Others keep their values."""
-    found: dict[str, Any] = {}
+    """Return the metadata settings given as flags. Others are omitted so that they keep their values."""
+    settings: dict[str, Any] = {}
     if (required := run.flags.maybe("cas-required")) is not None:
-        found["cas_required"] = required
+        settings["cas_required"] = required
     if run.flags.given("custom-metadata"):
-        found["custom_metadata"] = run.flags.pairs("custom-metadata")
+        settings["custom_metadata"] = run.flags.pairs("custom-metadata")
     if (after := run.flags.number("delete-version-after")) >= 0:
-        found["delete_version_after"] = durations.text(after)
+        settings["delete_version_after"] = durations.text(after)
     if (limit := run.flags.number("max-versions")) >= 0:
-        found["max_versions"] = limit
-    return found
+        settings["max_versions"] = limit
+    return settings
 
 
 def _write(run: Invocation, method: str, settings: dict[str, Any]) -> int:
+    """Send metadata settings with PUT or PATCH, and print the result."""
     path = _place(run).path("metadata")
     with run.failing(f"Error writing data to {path}"):
         secret = run.client.write(path, settings) if method == "PUT" else run.client.patch(path, settings)

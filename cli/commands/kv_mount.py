@@ -18,28 +18,28 @@ VERSIONS = Flag("versions", "strings", "Version numbers, separated by commas.")
 
 
 class Place(NamedTuple):
-    """A key in a mount. ``mount`` has no leading or trailing slash."""
+    """The location of a KV secret: its mount (without surrounding slashes), its key, and the engine version."""
 
     mount: str
     key: str
     version: int
 
     def path(self, part: str) -> str:
-        """The API path. In version 2, ``part`` (``data``, ``metadata``, ...) is inserted after the mount."""
+        """Return the API path. For KV v2, ``part`` (``data``, ``metadata``, ...) is inserted after the mount."""
         middle = part if self.version == 2 else ""
         return "/".join(filter(None, (self.mount, middle, self.key)))
 
 
 def locate(run: Invocation, *, exact: bool = False) -> Place:
-    """Ask the server which mount the first argument belongs to. Raises CommandError.
+    """Resolve the first argument to a mount and a key by querying the server. Raises CommandError on failure.
 
-    Surrounding spaces are removed, unless ``exact`` is set: "app " can be another secret than "app".
+    Surrounding spaces are removed unless ``exact`` is set, because "app " and "app" can be different secrets.
     """
     argument = run.args[0] if run.args else ""
     text = clean(argument if exact else argument.strip()).lstrip("/")  # ".." cannot leave the mount
     mount = path_argument(run.flags.text("mount"))
     try:
-        found, version = mount_of(run.client, mount or text)
+        mount_path, version = mount_of(run.client, mount or text)
     except ClientError as e:
         hint = ""
         if run.client.settings.show:
@@ -48,64 +48,69 @@ def locate(run: Invocation, *, exact: bool = False) -> Place:
         elif isinstance(e, APIError) and e.status == 403 and sys.stdout.isatty():
             hint = _usable(run.client)
         raise CommandError(f"{e}{hint}") from e
-    place = Place(mount, text, version) if mount else Place(found, text.removeprefix(found).strip("/"), version)
-    run.hint = _of_api(place)
-    return place
+    location = (
+        Place(mount, text, version) if mount else Place(mount_path, text.removeprefix(mount_path).strip("/"), version)
+    )
+    run.hint = _of_api(location)
+    return location
 
 
-def _of_api(place: Place) -> str:
-    """What to say about a path that seems to be one of the API."""
-    part, _, key = place.key.partition("/")
-    if place.version == 1 or part not in ("data", "metadata"):
+def _of_api(location: Place) -> str:
+    """Return a hint if a KV v2 key starts with ``data/`` or ``metadata/`` like an API path, and otherwise ""."""
+    part, _, key = location.key.partition("/")
+    if location.version == 1 or part not in ("data", "metadata"):
         return ""
-    right = "/".join(filter(None, (place.mount, key)))
-    return f"caveau kv adds data/ and metadata/ itself. For {place.mount}/{place.key} of the API, give it {right}"
+    suggestion = "/".join(filter(None, (location.mount, key)))
+    api_path = f"{location.mount}/{location.key}"
+    return f"caveau kv adds data/ and metadata/ itself. For {api_path} of the API, give it {suggestion}"
 
 
-def is_missing(run: Invocation, place: Place) -> bool:
-    """Return whether a path seems to be one of the API, and there is no such key."""
+def is_missing(run: Invocation, location: Place) -> bool:
+    """Return whether the user seems to have passed an API path by mistake, and no secret exists at that key."""
     try:
-        return bool(run.hint) and run.client.read(place.path("metadata"), preflight=True) is None
-    except ClientError:  # the token may not look
+        return bool(run.hint) and run.client.read(location.path("metadata"), preflight=True) is None
+    except ClientError:  # the token may lack permission to read the metadata
         return False
 
 
 def _usable(client: Client) -> str:
-    """For a person who may have mistyped the mount: name those that the token can use."""
+    """Return a hint that lists the KV mounts that the token can use, in case the mount was mistyped, or ""."""
     try:
-        found = client.answer("GET", "sys/internal/ui/mounts").get("secret") or {}
+        engines = client.answer("GET", "sys/internal/ui/mounts").get("secret") or {}
     except ClientError:
         return ""
-    mounts = ", ".join(sorted(path for path, entry in found.items() if entry.get("type") in ("kv", "generic")))
+    mounts = ", ".join(sorted(path for path, entry in engines.items() if entry.get("type") in ("kv", "generic")))
     return f"\n\nIs there an engine at this path? You can use: {mounts}" if mounts else ""
 
 
 def halves(secret: Secret | None, path: str) -> tuple[dict[str, Any] | None, dict[str, Any]]:
-    """The data of a version (None if it is deleted) and its metadata (empty if there is no such version)."""
-    found = (secret or {}).get("data") or {}
-    data, metadata = found.get("data"), found.get("metadata") or {}
+    """Split a KV v2 response into its data (None if deleted) and its metadata (empty if the version does not exist)."""
+    body = (secret or {}).get("data") or {}
+    data, metadata = body.get("data"), body.get("metadata") or {}
     if not isinstance(data, dict | None) or not isinstance(metadata, dict):
         raise CommandError(f"The answer for {path} is not from a key-value engine")
     return data, metadata
 
 
 def versions(run: Invocation) -> list[str]:
-    """The values of the ``-versions`` flag. Raises CommandError if the flag is empty, because the latest version would
-    be used instead."""
-    found = [part for given in run.flags.texts("versions") for part in map(str.strip, given.split(",")) if part]
-    if run.flags.given("versions") and not found:
+    """Return the version numbers in ``-versions``.
+
+    Raises CommandError if the flag is set but empty, because the command would otherwise act on the latest version.
+    """
+    numbers = [part for value in run.flags.texts("versions") for part in map(str.strip, value.split(",")) if part]
+    if run.flags.given("versions") and not numbers:
         raise CommandError("No version number provided", 1)
-    return found
+    return numbers
 
 
 def mount_of(client: Client, path: str) -> tuple[str, int]:
-    """The mount that contains ``path``, and its version. Old servers without this endpoint have version 1.
+    """Return the mount that contains ``path``, and its KV version. Old servers without this endpoint yield ("", 1).
 
-    The client's wrap TTL is removed, because it belongs to the request that follows.
+    The lookup omits the client's wrap TTL, which is meant for the main request.
     """
-    plain = {name: value for name, value in client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
+    headers = {name: value for name, value in client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
     try:
-        secret = client.with_(headers=plain).read_strict(f"sys/internal/ui/mounts/{path}")
+        secret = client.with_(headers=headers).read_strict(f"sys/internal/ui/mounts/{path}")
     except APIError as e:
         if e.status == 404:
             return "", 1

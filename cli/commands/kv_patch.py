@@ -21,10 +21,10 @@ def patch(run: Invocation) -> int:
         raise CommandError("Must supply data", 1)
     data: dict[str, Any] = data_argument(run.args[1:])
     data.update(dict.fromkeys(removed))
-    place = locate(run)
-    if place.version != 2:
+    location = locate(run)
+    if location.version != 2:
         raise CommandError("K/V engine mount must be version 2 for patch support")
-    path = place.path("data")
+    path = location.path("data")
     match run.flags.text("method"):
         case "rw":
             secret = _read_write(run, path, data)
@@ -35,11 +35,11 @@ def patch(run: Invocation) -> int:
             secret = _patch_or_rewrite(run, path, data)
         case other:
             raise CommandError(f"Unsupported method provided to -method flag: {other}")
-    return written(run, secret, path, place)
+    return written(run, secret, path, location)
 
 
 def _cas(run: Invocation) -> dict[str, int]:
-    """As in Vault, ``-cas=0`` checks nothing: a secret that does not exist cannot be patched."""
+    """Return the check-and-set option. As in Vault, ``-cas=0`` is ignored, since a patch needs an existing secret."""
     return {"cas": run.flags.number("cas")} if run.flags.number("cas") > 0 else {}
 
 
@@ -64,32 +64,34 @@ def _read_write(run: Invocation, path: str, data: dict[str, Any]) -> Secret | No
 
 
 def rollback(run: Invocation) -> int:
+    """Write the data of the version in ``-version`` as a new version of the secret, with check-and-set."""
     if not run.flags.given("version"):
         raise CommandError("Version flag must be specified", 1)
     if run.flags.number("version") <= 0:
         raise CommandError(f'Invalid value "{run.flags.number("version")}" for the version flag', 1)
-    place = locate(run)
-    if place.version != 2:
+    location = locate(run)
+    if location.version != 2:
         raise CommandError("K/V engine mount must be version 2 for rollback support")
-    path = place.path("data")
-    newest = _newest(run, place, path)
-    wanted, _ = _version(run, path, run.flags.number("version"))
+    path = location.path("data")
+    latest_version = _newest(run, location, path)
+    data, _ = _version(run, path, run.flags.number("version"))
     with run.failing(f"Error writing data to {path}"):
-        secret = run.client.write(path, {"data": wanted, "options": {"cas": newest}})
+        secret = run.client.write(path, {"data": data, "options": {"cas": latest_version}})
     return run.secret(secret) if secret else run.success(f"Data written to: {path}")
 
 
-def _newest(run: Invocation, place: Place, path: str) -> int:
-    """The number of the latest version, even if it is deleted."""
+def _newest(run: Invocation, location: Place, path: str) -> int:
+    """Return the number of the latest version, even if that version is deleted."""
     return _number(_read(run, path)[1], path)
 
 
 def _version(run: Invocation, path: str, version: int = 0, preflight: bool = False) -> tuple[dict[str, Any], int]:
-    """The data and the number of a version (0: the latest). Raises CommandError if it has no data."""
+    """Return the data and the number of a version (0 means the latest). Raises CommandError if it has no data."""
     data, metadata = _read(run, path, version, preflight)
     number = _number(metadata, path)
     if data is None:
-        if version and metadata.get("deletion_time"):  # a version that has data may have a time in the future
+        # checked only without data, since a live version may be scheduled for deletion
+        if version and metadata.get("deletion_time"):
             raise CommandError("Cannot roll back to a version that has been deleted")
         if version and metadata.get("destroyed"):
             raise CommandError("Cannot roll back to a version that has been destroyed")
@@ -100,7 +102,7 @@ def _version(run: Invocation, path: str, version: int = 0, preflight: bool = Fal
 def _read(
     run: Invocation, path: str, version: int = 0, preflight: bool = False
 ) -> tuple[dict[str, Any] | None, dict[str, Any]]:
-    """The data and the metadata of a version (0: the latest), as ``halves`` returns them."""
+    """Read a version (0 means the latest), and return its data (None if deleted) and its metadata."""
     with run.failing(f"Error doing pre-read at {path}"):
         secret = run.client.read(path, {"version": version} if version else None, preflight=preflight)
     if secret and secret.get("wrap_info"):
@@ -111,6 +113,7 @@ def _read(
 
 
 def _number(metadata: dict[str, Any], path: str) -> int:
+    """Return the version number in ``metadata``. Raises CommandError if there is none."""
     number = metadata.get("version")
     if not isinstance(number, int):
         raise CommandError(f"No value found at {path}")

@@ -36,8 +36,8 @@ def revoke(run: Invocation) -> int:
         with run.failing(f"Error force revoking leases with prefix {lease}"):
             run.client.write(f"sys/leases/revoke-force/{lease}")
         return run.say(f"Success! Force revoked any leases with prefix: {lease}")
-    what = f"Error revoking leases with prefix {lease}" if prefix else f"Error revoking lease {lease}"
-    with run.failing(what):
+    error_prefix = f"Error revoking leases with prefix {lease}" if prefix else f"Error revoking lease {lease}"
+    with run.failing(error_prefix):
         run.client.write(f"sys/leases/revoke{'-prefix' if prefix else ''}/{lease}", {"sync": sync})
     if not sync:
         return run.say("All revocation operations queued successfully!")
@@ -47,6 +47,7 @@ def revoke(run: Invocation) -> int:
 
 
 def _id(run: Invocation) -> str:
+    """Return the lease ID argument. Raises CommandError unless there is exactly one argument."""
     if not run.args:
         raise CommandError("Missing ID!", 1)
     if len(run.args) > 1:

@@ -155,11 +155,11 @@ Configuration:
 
 
 class LoginError(Exception):
-    """The login cannot go on."""
+    """The login failed for a reason other than an API error."""
 
 
 def generic_help(method: str) -> str:
-    """Help for an auth method about which this program has no special knowledge."""
+    """Return the help text for an auth method that has no specific support in the CLI."""
     return (
         f"Usage: caveau login -method={method} [CONFIG K=V...]\n\n"
         f"  The K=V pairs are sent to auth/{method}/login (see -path). A username becomes part of the\n"
@@ -191,7 +191,7 @@ def login(run: Invocation) -> int:
             _keep(token)
         except token_store.TokenStoreError as e:
             terminal.error(f"Error storing token: {e}")
-            if not flags.on("no-print"):  # the token is valid, and nobody else knows it
+            if not flags.on("no-print"):  # the token is valid, and would otherwise be lost
                 terminal.error("The login has succeeded, but the token is only shown here.")
                 run.secret(secret, field)
             return 2
@@ -203,6 +203,7 @@ def login(run: Invocation) -> int:
 
 
 def _credentials(run: Invocation, method: str) -> dict[str, Any]:
+    """Parse the K=V arguments. For the token method, a first argument without "=" is the token."""
     arguments = list(run.args)
     if method == "token" and arguments and "=" not in arguments[0]:
         first = arguments.pop(0)
@@ -214,7 +215,10 @@ def _credentials(run: Invocation, method: str) -> dict[str, Any]:
 
 
 def _authenticate(run: Invocation, method: str, credentials: dict[str, Any]) -> Secret:
-    """Log in. Raises ClientError or LoginError."""
+    """Log in with an auth method, prompting for or generating missing credentials, and return the response.
+
+    Raises ClientError or LoginError if the login fails.
+    """
     if method == "token":
         return _token(run, credentials)
     mount = (run.flags.text("path") or str(credentials.pop("mount", ""))).strip("/") or method
@@ -224,10 +228,10 @@ def _authenticate(run: Invocation, method: str, credentials: dict[str, Any]) -> 
             raise LoginError("'username' must be specified")
         if "password" not in credentials:
             credentials["password"] = _ask(run, "Password (will be hidden): ", "password")
-        elif isinstance(password := credentials["password"], str):  # a file or pipe may end with a line end
+        elif isinstance(password := credentials["password"], str):  # a file or pipe may end with a newline
             credentials["password"] = password.removesuffix("\n").removesuffix("\r")
     if method == "oidc" and "jwt" not in credentials:
-        from .. import oidc_login  # its parts take long to import
+        from .. import oidc_login  # imported lazily because its dependencies are slow to load
 
         return oidc_login.log_in(run.client.with_(token=""), mount, credentials)
     if method == "aws" and "iam_request_url" not in credentials and "pkcs7" not in credentials:
@@ -246,30 +250,32 @@ def _authenticate(run: Invocation, method: str, credentials: dict[str, Any]) -> 
     return secret
 
 
-def _signed_for_aws(given: dict[str, Any]) -> dict[str, Any]:
-    """Return the parameters of a login with a request that AWS credentials have signed. Raises LoginError."""
+def _signed_for_aws(options: dict[str, Any]) -> dict[str, Any]:
+    """Build an AWS login body with a signed STS request. Raises LoginError if there are no credentials."""
     from .. import aws_login
 
     try:
-        return aws_login.parameters({name: str(value) for name, value in given.items()}, time.time())
+        return aws_login.parameters({name: str(value) for name, value in options.items()}, time.time())
     except ValueError as e:
         raise LoginError(str(e)) from None
 
 
-def _signed_for_google(given: dict[str, Any]) -> dict[str, Any]:
-    """Return the parameters of a login with a token that the key of a service account has signed. Raises LoginError and
-    OSError."""
+def _signed_for_google(options: dict[str, Any]) -> dict[str, Any]:
+    """Build a GCP login body with a JWT signed by a service account key.
+
+    Raises LoginError if the options or the key are invalid, or OSError if the key file cannot be read.
+    """
     from .. import gcp_login
 
-    role, key = str(given.get("role", "")), str(given.get("credentials", ""))
+    role, key = str(options.get("role", "")), str(options.get("credentials", ""))
     try:
-        return gcp_login.parameters(role, key, int(given.get("jwt_exp", 15)), time.time())
+        return gcp_login.parameters(role, key, int(options.get("jwt_exp", 15)), time.time())
     except ValueError as e:
         raise LoginError(str(e)) from None
 
 
 def _token(run: Invocation, credentials: dict[str, Any]) -> Secret:
-    """Log in with an existing token: look up its properties."""
+    """Build a login response for an existing token, looking up its properties unless ``lookup=false`` is given."""
     if "token" not in credentials:
         credentials["token"] = _ask(run, "Token (will be hidden): ", "token").strip()
     token = str(credentials["token"])
@@ -277,22 +283,26 @@ def _token(run: Invocation, credentials: dict[str, Any]) -> Secret:
         raise LoginError("a token must be passed to auth, please view the help for more information")
     auth: dict[str, Any] = {"client_token": token}
     try:
-        look = environment.parse_bool(str(credentials.get("lookup", "true")))
+        should_look_up = environment.parse_bool(str(credentials.get("lookup", "true")))
     except ValueError as e:
         raise LoginError(f"failed to parse lookup as a boolean: {e}") from e
-    if look:
+    if should_look_up:
         headers = {name: value for name, value in run.client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
         try:
-            found = run.client.with_(token=token, headers=headers).secret("GET", "auth/token/lookup-self")
+            response = run.client.with_(token=token, headers=headers).secret("GET", "auth/token/lookup-self")
         except ClientError as e:
             raise LoginError(f"error looking up token: {e}") from e
-        data = (found or {}).get("data") or {}
-        own, identity = data.get("policies"), data.get("identity_policies")
+        data = (response or {}).get("data") or {}
+        token_policies, identity_policies = data.get("policies"), data.get("identity_policies")
         auth |= {
             "accessor": data.get("accessor") or "",
-            "policies": [*(own or ()), *(name for name in identity or () if name not in (own or ()))] or None,
-            "token_policies": own,
-            "identity_policies": identity,
+            "policies": [
+                *(token_policies or ()),
+                *(name for name in identity_policies or () if name not in (token_policies or ())),
+            ]
+            or None,
+            "token_policies": token_policies,
+            "identity_policies": identity_policies,
             "metadata": data.get("meta"),
             "entity_id": data.get("entity_id") or "",
             "lease_duration": data.get("ttl") or 0,
@@ -301,12 +311,13 @@ def _token(run: Invocation, credentials: dict[str, Any]) -> Secret:
     return {"auth": auth}
 
 
-def _ask(run: Invocation, question: str, what: str) -> str:
+def _ask(run: Invocation, question: str, credential_name: str) -> str:
+    """Prompt for a password or token with hidden input. Raises CommandError if prompting is impossible."""
     return run.prompt(
         question,
         lambda reason: (
-            f"Error authenticating: cannot ask for a {what}: {reason}. To pass one from a pipe, use "
-            + ('"-" as the argument' if what == "token" else f'"{what}=-"')
+            f"Error authenticating: cannot ask for a {credential_name}: {reason}. To pass one from a pipe, use "
+            + ('"-" as the argument' if credential_name == "token" else f'"{credential_name}=-"')
             + ", which reads standard input."
         ),
         code=2,
@@ -314,6 +325,7 @@ def _ask(run: Invocation, question: str, what: str) -> str:
 
 
 def _unwrap(client: Client, secret: Secret) -> Secret:
+    """Unwrap a wrapped login response. Raises LoginError if it is empty."""
     headers = {name: value for name, value in client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
     inner = client.with_(token=secret["wrap_info"]["token"], headers=headers).write("sys/wrapping/unwrap")
     if not inner:
@@ -322,7 +334,10 @@ def _unwrap(client: Client, secret: Secret) -> Secret:
 
 
 def _keep(token: str) -> None:
-    """Raises TokenStoreError."""
+    """Save the token with the token helper, and warn if an environment variable overrides it.
+
+    Raises TokenStoreError if the token cannot be saved.
+    """
     token_store.store(token)
     if name := environment.variable("TOKEN"):
         terminal.warn(terminal.wrap(
@@ -332,6 +347,7 @@ def _keep(token: str) -> None:
 
 
 def _congratulate(secret: Secret, stored: bool) -> None:
+    """Print the login success message, unless MFA validation is still required."""
     if second_factor.is_wanted(secret):
         return
     if stored:

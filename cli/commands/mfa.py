@@ -40,6 +40,7 @@ def list_users(run: Invocation) -> int:
 
 
 def enable(run: Invocation) -> int:
+    """Enroll an authenticator app for the caller, and print the recovery codes. Replacing one needs a current code."""
     with run.failing("Error turning on 2FA"):
         replaces = run.client.answer("GET", f"{_SELF}/status")["enabled"]
         key = run.client.answer("POST", f"{_SELF}/generate", body={})
@@ -59,6 +60,7 @@ def disable(run: Invocation) -> int:
 
 
 def recovery_codes(run: Invocation) -> int:
+    """Replace the caller's recovery codes, after prompting for a current code, and print the new ones."""
     body = {"current_code": _read_code(run, _CURRENT_CODE)}
     with run.failing("Error generating recovery codes"):
         data = run.client.answer("POST", f"{_SELF}/recovery-codes", body=body)
@@ -66,6 +68,7 @@ def recovery_codes(run: Invocation) -> int:
 
 
 def require(run: Invocation) -> int:
+    """Require MFA for logins through an auth method, or stop requiring it with ``-off``."""
     path, required = run.args[0].strip("/").removeprefix("auth/"), not run.flags.on("off")
     with run.failing(f"Error changing the 2FA requirement of {path}/"):
         accessor = run.client.answer("GET", f"sys/auth/{path}")["accessor"]

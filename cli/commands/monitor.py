@@ -14,6 +14,7 @@ _FORMATS = ("standard", "json")
 
 
 def monitor(run: Invocation) -> int:
+    """Stream the server's log to stdout until the connection closes."""
     level = (run.flags.text("log-level") or "info").strip().lower()
     format = (run.flags.text("log-format") or "standard").strip().lower()
     if level not in _LEVELS:

@@ -16,10 +16,10 @@ POLL_SECONDS = 0.2
 
 
 class Noun(NamedTuple):
-    """The words and paths that differ between the two commands."""
+    """The API paths and message texts that differ between secrets engines and auth methods."""
 
     api: str  # the API path: "mounts" or "auth"
-    tune: str  # the prefix of the path for tune
+    tune: str  # the path prefix of the tune endpoint
     title: str
     a_title: str
     enabled: str
@@ -33,7 +33,7 @@ SECRETS_ENGINE = Noun("mounts", "sys/mounts", "secrets engine", "a secrets engin
 AUTH_METHOD = Noun("auth", "sys/mounts/auth", "auth method", "an auth method", "Enabled {} auth method at: {}",
                    "Error enabling {} auth", "Error listing enabled authentications")  # fmt: skip
 
-# The order of the keys in the original's JSON.
+# The order of the keys in the Vault CLI's JSON output.
 _MOUNT_KEYS = ("uuid", "type", "description", "accessor", "config", "options", "local", "seal_wrap",
                "external_entropy_access", "plugin_version", "running_plugin_version", "running_sha256",
                "deprecation_status")  # fmt: skip
@@ -82,10 +82,12 @@ _LOCKOUT = (
 
 
 def slashed(text: str) -> str:
+    """Normalize a mount path so that it has no leading slash and one trailing slash."""
     return text.strip().strip("/") + "/"
 
 
-def enable(run: Invocation, noun: Noun) -> int:
+def enable(run: Invocation, mount_kind: Noun) -> int:
+    """Mount a secrets engine or auth method of the type in the first argument."""
     flags = run.flags
     kind = run.args[0].strip()
     if kind == "plugin":
@@ -106,32 +108,38 @@ def enable(run: Invocation, noun: Noun) -> int:
         "seal_wrap": flags.on("seal-wrap"), "external_entropy_access": flags.on("external-entropy-access"),
         "options": _options(run),
     }  # fmt: skip
-    with run.failing(noun.enable_error.format(kind)):
-        run.client.write(f"sys/{noun.api}/{path}", body, "POST")
-    return run.say("Success! " + noun.enabled.format(kind, path))
+    with run.failing(mount_kind.enable_error.format(kind)):
+        run.client.write(f"sys/{mount_kind.api}/{path}", body, "POST")
+    return run.say("Success! " + mount_kind.enabled.format(kind, path))
 
 
-def disable(run: Invocation, noun: Noun) -> int:
+def disable(run: Invocation, mount_kind: Noun) -> int:
     path = slashed(run.args[0])
-    with run.failing(f"Error disabling {noun.title} at {path}"):
-        run.warnings(run.client.delete(f"sys/{noun.api}/{path}"))
-    return run.say(f"Success! Disabled the {noun.title} (if it existed) at: {path}")
+    with run.failing(f"Error disabling {mount_kind.title} at {path}"):
+        run.warnings(run.client.delete(f"sys/{mount_kind.api}/{path}"))
+    return run.say(f"Success! Disabled the {mount_kind.title} (if it existed) at: {path}")
 
 
-def restore(run: Invocation, noun: Noun) -> int:
+def restore(run: Invocation, mount_kind: Noun) -> int:
+    """Restore the most recently disabled mount at a path, optionally at a new path."""
     path = slashed(run.args[0])
-    point = path if noun is SECRETS_ENGINE else f"auth/{path}"
-    with run.failing(f"Error restoring {noun.title} {path}"):
+    mount_path = path if mount_kind is SECRETS_ENGINE else f"auth/{path}"
+    with run.failing(f"Error restoring {mount_kind.title} {path}"):
         deletions = ((run.client.list("sys/deletions") or {}).get("data") or {}).get("key_info") or {}
-        found = [(str(each["removed"]), id_) for id_, each in deletions.items() if each.get("mount") == point]
-        if not found:
-            raise CommandError(f"The server has no disabled {noun.title} at {path} that can be restored")
+        candidates = [
+            (str(deletion["removed"]), deletion_id)
+            for deletion_id, deletion in deletions.items()
+            if deletion.get("mount") == mount_path
+        ]
+        if not candidates:
+            raise CommandError(f"The server has no disabled {mount_kind.title} at {path} that can be restored")
         body = {"path": slashed(run.args[1])} if len(run.args) > 1 else {}
-        run.client.write(f"sys/deletions/{max(found)[1]}/restore", body, "POST")
-    return run.say(f"Success! Restored the {noun.title} at: {body.get('path', path)}")
+        run.client.write(f"sys/deletions/{max(candidates)[1]}/restore", body, "POST")
+    return run.say(f"Success! Restored the {mount_kind.title} at: {body.get('path', path)}")
 
 
-def tune(run: Invocation, noun: Noun) -> int:
+def tune(run: Invocation, mount_kind: Noun) -> int:
+    """Change the mount settings that are given as flags."""
     flags = run.flags
     path = slashed(run.args[0])
     body: dict[str, Any] = {"options": _options(run), "default_lease_ttl": _ttl(flags.number("default-lease-ttl"))}
@@ -143,38 +151,39 @@ def tune(run: Invocation, noun: Noun) -> int:
             body[name.replace("-", "_")] = flags.text(name)
     if lockout := _lockout(run):
         body["user_lockout_config"] = lockout
-    with run.failing(f"Error tuning {noun.title} {path}"):
-        run.client.write(f"{noun.tune}/{path}tune", body, "POST")
-    return run.say(f"Success! Tuned the {noun.title} at: {path}")
+    with run.failing(f"Error tuning {mount_kind.title} {path}"):
+        run.client.write(f"{mount_kind.tune}/{path}tune", body, "POST")
+    return run.say(f"Success! Tuned the {mount_kind.title} at: {path}")
 
 
-def move(run: Invocation, noun: Noun, sleep: Callable[[float], None] = time.sleep) -> int:
+def move(run: Invocation, mount_kind: Noun, sleep: Callable[[float], None] = time.sleep) -> int:
+    """Move a mount to another path, and poll the migration until it succeeds or fails."""
     source, target = slashed(run.args[0]), slashed(run.args[1])
-    with run.failing(f"Error moving {noun.title} {source} to {target}"):
-        answer = run.client.write("sys/remount", {"from": source, "to": target}, "POST")
-    migration = (answer or {}).get("migration_id") or ((answer or {}).get("data") or {}).get("migration_id")
+    with run.failing(f"Error moving {mount_kind.title} {source} to {target}"):
+        response = run.client.write("sys/remount", {"from": source, "to": target}, "POST")
+    migration = (response or {}).get("migration_id") or ((response or {}).get("data") or {}).get("migration_id")
     if not migration:
-        return run.say(f"Success! Moved {noun.title} {source} to {target}")
-    what = f"{noun.title} {source} to {target}, with migration ID {migration}"
-    print(f"Started moving {what}", flush=True)
+        return run.say(f"Success! Moved {mount_kind.title} {source} to {target}")
+    description = f"{mount_kind.title} {source} to {target}, with migration ID {migration}"
+    print(f"Started moving {description}", flush=True)
     while True:
-        with run.failing(f"Error checking migration status of {what}"):
-            answer = run.client.read(f"sys/remount/status/{migration}")
-        state = ((answer or {}).get("data") or {}).get("migration_info") or {}
+        with run.failing(f"Error checking migration status of {description}"):
+            response = run.client.read(f"sys/remount/status/{migration}")
+        state = ((response or {}).get("data") or {}).get("migration_info") or {}
         match state.get("status"):
             case "success":
-                return run.say(f"Success! Finished moving {what}")
+                return run.say(f"Success! Finished moving {description}")
             case "failure":
-                raise CommandError(f"Failure! Error encountered moving {what}")
+                raise CommandError(f"Failure! Error encountered moving {description}")
         sleep(POLL_SECONDS)
 
 
-def list_(run: Invocation, noun: Noun) -> int:
-    with run.failing(noun.list_error):
-        mounts = run.client.entries(f"sys/{noun.api}")
+def list_(run: Invocation, mount_kind: Noun) -> int:
+    with run.failing(mount_kind.list_error):
+        mounts = run.client.entries(f"sys/{mount_kind.api}")
     if not run.table:
         return run.data({path: _machine(mounts[path]) for path in sorted(mounts)})
-    auth = noun is AUTH_METHOD
+    auth = mount_kind is AUTH_METHOD
     if run.flags.on("detailed"):
         header, rows = _detailed(mounts, auth)
         return run.rows(rows, header)
@@ -188,6 +197,7 @@ def list_(run: Invocation, noun: Noun) -> int:
 
 
 def auth_help(run: Invocation) -> int:
+    """Print the login help for an auth method, given its type or its mount path."""
     from .login import METHODS, generic_help
 
     kind = run.args[0].strip().strip("/")
@@ -201,6 +211,7 @@ def auth_help(run: Invocation) -> int:
 
 
 def _options(run: Invocation) -> dict[str, str] | None:
+    """Return the mount options from ``-options`` and ``-version``, or None if there are none."""
     options = dict(sorted(run.flags.pairs("options").items()))
     if version := run.flags.number("version"):
         options["version"] = str(version)
@@ -208,53 +219,57 @@ def _options(run: Invocation) -> dict[str, str] | None:
 
 
 def _given_settings(run: Invocation) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    """Return the optional mount settings whose flags were set, for both enable and tune."""
+    settings: dict[str, Any] = {}
     for name in ("audit-non-hmac-request-keys", "audit-non-hmac-response-keys"):
         if run.flags.given(name):
-            found[name.replace("-", "_")] = run.flags.texts(name)
+            settings[name.replace("-", "_")] = run.flags.texts(name)
     if run.flags.given("listing-visibility"):
-        found["listing_visibility"] = run.flags.text("listing-visibility")
+        settings["listing_visibility"] = run.flags.text("listing-visibility")
     for name in ("passthrough-request-headers", "allowed-response-headers", "allowed-managed-keys",
                  "delegated-auth-accessors"):  # fmt: skip
         if run.flags.given(name):
-            found[name.replace("-", "_")] = run.flags.texts(name)
+            settings[name.replace("-", "_")] = run.flags.texts(name)
     if run.flags.given("override-pinned-version"):
-        found["override_pinned_version"] = run.flags.on("override-pinned-version")
+        settings["override_pinned_version"] = run.flags.on("override-pinned-version")
     if run.flags.given("identity-token-key"):
-        found["identity_token_key"] = run.flags.text("identity-token-key")
+        settings["identity_token_key"] = run.flags.text("identity-token-key")
     if run.flags.given("trim-request-trailing-slashes"):
-        found["trim_request_trailing_slashes"] = run.flags.on("trim-request-trailing-slashes")
-    return found
+        settings["trim_request_trailing_slashes"] = run.flags.on("trim-request-trailing-slashes")
+    return settings
 
 
 def _lockout(run: Invocation) -> dict[str, Any]:
-    flags, found = run.flags, dict[str, Any]()
+    """Return the ``user_lockout_config`` fields whose flags were set."""
+    flags, config = run.flags, dict[str, Any]()
     if flags.given("user-lockout-threshold"):
-        found["lockout_threshold"] = str(flags.number("user-lockout-threshold"))
+        config["lockout_threshold"] = str(flags.number("user-lockout-threshold"))
     for name in ("lockout-duration", "lockout-counter-reset-duration"):
         if flags.given(f"user-{name}"):
-            found[name.replace("-", "_")] = durations.text(flags.number(f"user-{name}"))
+            config[name.replace("-", "_")] = durations.text(flags.number(f"user-{name}"))
     if flags.given("user-lockout-disable"):
-        found["lockout_disable"] = flags.on("user-lockout-disable")
-    return found
+        config["lockout_disable"] = flags.on("user-lockout-disable")
+    return config
 
 
 def _ttl(nanoseconds: int) -> str:
-    """A TTL for tune: ``""`` keeps the current value, and one below 0 resets it to the server's default."""
+    """Format a TTL for tune. Zero gives "" (keep the current value), and a negative value "system" (the default)."""
     if nanoseconds < 0:
         return "system"
     return durations.text(nanoseconds) if nanoseconds else ""
 
 
 def _machine(mount: dict[str, Any]) -> dict[str, Any]:
-    shown = {key: values.ordered(mount.get(key)) for key in _MOUNT_KEYS if key in mount or key in _MOUNT_TEXTS}
-    shown |= {key: shown[key] or "" for key in _MOUNT_TEXTS}
+    """Return the fields of a mount for JSON or YAML output, in the Vault CLI's order."""
+    output = {key: values.ordered(mount.get(key)) for key in _MOUNT_KEYS if key in mount or key in _MOUNT_TEXTS}
+    output |= {key: output[key] or "" for key in _MOUNT_TEXTS}
     config = mount.get("config") or {}
-    shown["config"] = {key: values.ordered(config[key]) for key in _CONFIG_KEYS if key in config}
-    return shown
+    output["config"] = {key: values.ordered(config[key]) for key in _CONFIG_KEYS if key in config}
+    return output
 
 
 def _detailed(mounts: dict[str, dict[str, Any]], auth: bool) -> tuple[list[str], list[list[str]]]:
+    """Return the header and rows of the ``-detailed`` mount table."""
     header = ["Path", "Plugin", "Accessor", "Default TTL", "Max TTL", "Token Type" if auth else "Force No Cache",
               "Replication", "Seal Wrap", "External Entropy Access", "Options", "Description", "UUID", "Version",
               "Running Version", "Running SHA256", "Deprecation Status"]  # fmt: skip
@@ -280,50 +295,51 @@ def _detailed(mounts: dict[str, dict[str, Any]], auth: bool) -> tuple[list[str],
 
 
 def _lease(kind: str, seconds: Any) -> str:
+    """Format a mount's lease TTL for a table: "system" if it is unset, "n/a" for mount types without leases."""
     if kind in ("system", "cubbyhole"):
         return "n/a"
     return values.text(seconds) if seconds else "system"
 
 
 def _commands(
-    noun: Noun, word: str, example: str, enable_extra: tuple[Flag, ...], tune_extra: tuple[Flag, ...]
+    mount_kind: Noun, word: str, example: str, enable_extra: tuple[Flag, ...], tune_extra: tuple[Flag, ...]
 ) -> tuple[Command, ...]:
-    """The commands that both groups have."""
+    """Build the subcommands that ``secrets`` and ``auth`` share."""
     return (
         Command(
-            "disable", lambda run: disable(run, noun),
-            f"Unmounts the {noun.title} at PATH, and deletes all of its data.\n\n"
+            "disable", lambda run: disable(run, mount_kind),
+            f"Unmounts the {mount_kind.title} at PATH, and deletes all of its data.\n\n"
             f"    $ caveau {word} disable {example}/",
-            summary=f"Unmount the {noun.title} at a path", usage="[options] PATH", arity=ONE,
+            summary=f"Unmount the {mount_kind.title} at a path", usage="[options] PATH", arity=ONE,
         ),
         Command(
-            "enable", lambda run: enable(run, noun),
-            f"Mounts a new {noun.title}.\n\n    $ caveau {word} enable -path=my-{example} {example}",
-            summary=f"Mount a new {noun.title}", usage="[options] TYPE", arity=ONE, flags=_ENABLE + enable_extra,
+            "enable", lambda run: enable(run, mount_kind),
+            f"Mounts a new {mount_kind.title}.\n\n    $ caveau {word} enable -path=my-{example} {example}",
+            summary=f"Mount a new {mount_kind.title}", usage="[options] TYPE", arity=ONE, flags=_ENABLE + enable_extra,
         ),
         Command(
-            "list", lambda run: list_(run, noun),
-            f"Lists the mounted {noun.title}s.\n\n    $ caveau {word} list -detailed",
-            summary=f"List each {noun.title}", flags=(global_flags.DETAILED,), formats=True,
+            "list", lambda run: list_(run, mount_kind),
+            f"Lists the mounted {mount_kind.title}s.\n\n    $ caveau {word} list -detailed",
+            summary=f"List each {mount_kind.title}", flags=(global_flags.DETAILED,), formats=True,
         ),
         Command(
-            "move", lambda run: move(run, noun),
-            f"Moves {noun.a_title} to another path. Its leases and tokens are revoked.\n\n"
-            f"    $ caveau {word} move {'auth/' * (noun is AUTH_METHOD)}{example}/ "
-            f"{'auth/' * (noun is AUTH_METHOD)}my-{example}/",
-            summary=f"Move {noun.a_title}", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
+            "move", lambda run: move(run, mount_kind),
+            f"Moves {mount_kind.a_title} to another path. Its leases and tokens are revoked.\n\n"
+            f"    $ caveau {word} move {'auth/' * (mount_kind is AUTH_METHOD)}{example}/ "
+            f"{'auth/' * (mount_kind is AUTH_METHOD)}my-{example}/",
+            summary=f"Move {mount_kind.a_title}", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
         ),
         Command(
-            "restore", lambda run: restore(run, noun),
-            f"Brings back a disabled {noun.title} with its data, if the server's keep_deleted_for allows this.\n"
+            "restore", lambda run: restore(run, mount_kind),
+            f"Brings back a disabled {mount_kind.title} with its data, if the server's keep_deleted_for allows this.\n"
             f"With a second argument, it gets another path.\n\n    $ caveau {word} restore {example}/",
-            summary=f"Bring back a disabled {noun.title}", usage="[options] PATH [NEW-PATH]", arity=Arity(1, 2),
+            summary=f"Bring back a disabled {mount_kind.title}", usage="[options] PATH [NEW-PATH]", arity=Arity(1, 2),
         ),
         Command(
-            "tune", lambda run: tune(run, noun),
-            f"Changes settings of the {noun.title} at PATH. Others keep their values.\n\n"
+            "tune", lambda run: tune(run, mount_kind),
+            f"Changes settings of the {mount_kind.title} at PATH. Others keep their values.\n\n"
             f"    $ caveau {word} tune -default-lease-ttl=72h {example}/",
-            summary=f"Change settings of {noun.a_title}", usage="[options] PATH", arity=ONE,
+            summary=f"Change settings of {mount_kind.a_title}", usage="[options] PATH", arity=ONE,
             flags=_HEADERS + tune_extra,
         ),
     )  # fmt: skip

@@ -1,4 +1,4 @@
-"""``namespace``: isolated parts of the server."""
+"""``namespace``: create, list, lock, seal and delete namespaces."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def create(run: Invocation) -> int:
 
 
 def _seal(run: Invocation) -> str:
-    """The seal stanza for the flags; ``""`` if there is none."""
+    """Return the HCL seal stanza from the ``-seal`` file or from the key share flags, or "" if none is set."""
     flags = run.flags
     if path := flags.text("seal"):
         try:
@@ -110,24 +110,25 @@ def scan(run: Invocation) -> int:
 def _list(run: Invocation, scan: bool) -> int:
     with run.failing(f"Error {'scanning' if scan else 'listing'} namespaces"):
         data = opened(run.client.list("sys/namespaces", scan=scan))
-    found = data.get("keys") or []
-    if not found:
+    paths = data.get("keys") or []
+    if not paths:
         if not run.table:
             run.data({})
             return 2
         raise CommandError("No namespaces found")
     if not run.table:
-        return run.data(values.ordered(data.get("key_info")) if run.flags.on("detailed") else found)
+        return run.data(values.ordered(data.get("key_info")) if run.flags.on("detailed") else paths)
     if not run.flags.on("detailed"):
-        return run.say("\n".join(["Keys", "----", *found]))
+        return run.say("\n".join(["Keys", "----", *paths]))
     details = data.get("key_info") or {}
     names = sorted({name for info in details.values() for name in info})
     return run.rows(
-        [[key, *(values.text((details.get(key) or {}).get(name)) for name in names)] for key in found], ["Keys", *names]
+        [[key, *(values.text((details.get(key) or {}).get(name)) for name in names)] for key in paths], ["Keys", *names]
     )
 
 
 def lock(run: Invocation) -> int:
+    """Lock the API of a namespace, and print the unlock key."""
     suffix = f"/{path_argument(run.args[0])}" if run.args else ""
     with run.failing("Error locking namespace"):
         secret = run.client.write(f"sys/namespaces/api-lock/lock{suffix}") or {}
@@ -163,8 +164,8 @@ def seal(run: Invocation) -> int:
 
 def seal_status(run: Invocation) -> int:
     with run.failing("Error reading seal status"):
-        answer = run.client.answer("GET", f"sys/namespaces/{path_argument(run.args[0])}/seal-status")
-    return show_seal_status(run, answer, {}, run.flags.text("field"))
+        status = run.client.answer("GET", f"sys/namespaces/{path_argument(run.args[0])}/seal-status")
+    return show_seal_status(run, status, {}, run.flags.text("field"))
 
 
 def unseal(run: Invocation) -> int:
@@ -174,11 +175,12 @@ def unseal(run: Invocation) -> int:
     reset = run.flags.on("reset")
     body = {"key": "" if reset else key_argument(run, run.args[1:]), "reset": reset}
     with run.failing("Error unsealing"):
-        answer = run.client.answer("PUT", f"sys/namespaces/{path}/unseal", body=body)
-    return show_seal_status(run, answer, {})
+        status = run.client.answer("PUT", f"sys/namespaces/{path}/unseal", body=body)
+    return show_seal_status(run, status, {})
 
 
 def _show(run: Invocation, secret: Secret | None, data: dict[str, Any]) -> int:
+    """Print ``data`` as a single field, as JSON or YAML, or as a table preceded by the warnings in ``secret``."""
     if field := run.flags.text("field"):
         return run.field(data.get(field), field, "map")
     if not run.table:

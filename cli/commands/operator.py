@@ -1,4 +1,4 @@
-"""``operator``: commands for running a server."""
+"""``operator``: commands for administering a server."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ def key_status(run: Invocation) -> int:
 
 
 def rotate(run: Invocation) -> int:
+    """Rotate the barrier encryption key, and print the status of the new key."""
     with run.failing("Error rotating key"):
         run.client.write("sys/rotate")
     key = _key(run)
@@ -53,11 +54,11 @@ def _show_key(run: Invocation, key: dict[str, Any]) -> int:
 
 
 def _moment(text: str) -> str:
-    """Convert a time from RFC 3339 to RFC 822, which the original shows: ``24 Nov 26 08:10 UTC``."""
-    found = re.match(r"\d\d(\d\d)-(\d\d)-(\d\d)T(\d\d:\d\d).*?(Z|[+-]\d\d:?\d\d)$", text)
-    if not found:
+    """Convert an RFC 3339 time to RFC 822, as the Vault CLI prints it: ``24 Nov 26 08:10 UTC``."""
+    match = re.match(r"\d\d(\d\d)-(\d\d)-(\d\d)T(\d\d:\d\d).*?(Z|[+-]\d\d:?\d\d)$", text)
+    if not match:
         return text
-    year, month, day, clock, zone = found.groups()
+    year, month, day, clock, zone = match.groups()
     return f"{day} {_MONTHS[int(month) - 1]} {year} {clock} {'UTC' if zone == 'Z' else zone}"
 
 

@@ -1,4 +1,4 @@
-"""``operator adopt``: take over the data of a Vault or OpenBao server."""
+"""``operator adopt``: migrate the data of a Vault or OpenBao server offline."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 
 def adopt(run: Invocation) -> int:
+    """Migrate a Vault or OpenBao snapshot or storage directory into the new server's storage, and print a report."""
     from ...framework.errors import CaveauError
     from ...server.adoption.run import adopt as take_over
     from ...server.config import ConfigError, check, load
@@ -32,28 +33,28 @@ def adopt(run: Invocation) -> int:
         raise CommandError("Set the configuration of the new server with -config.", 1)
     logs.configure(level="error")
     dry_run = run.flags.on("dry-run")
-    told = _progress()
-    # Temporary files are removed when the command is ended, or its terminal is closed, unless it runs with nohup.
-    before = {signal.SIGTERM: signal.getsignal(signal.SIGTERM)}
+    on_progress = _progress()
+    # Treat SIGTERM and SIGHUP like Ctrl-C so that temporary files are removed. Ignored signals (nohup) stay ignored.
+    previous_handlers = {signal.SIGTERM: signal.getsignal(signal.SIGTERM)}
     if sys.platform != "win32":
-        before[signal.SIGHUP] = signal.getsignal(signal.SIGHUP)
-    for each, handler in before.items():
+        previous_handlers[signal.SIGHUP] = signal.getsignal(signal.SIGHUP)
+    for signum, handler in previous_handlers.items():
         if handler is not signal.SIG_IGN:
-            signal.signal(each, signal.default_int_handler)
+            signal.signal(signum, signal.default_int_handler)
     try:
         config = check(load(paths), here=False)
-        old, seals = _old_server(run)
-        report = take_over(old, config, _Keys(run), seals, told=told, dry_run=dry_run)
+        old_store, seals = _old_server(run)
+        report = take_over(old_store, config, _Keys(run), seals, told=on_progress, dry_run=dry_run)
     except (CaveauError, ConfigError, Unreadable, WrongKeys) as error:
-        told("", 0)
+        on_progress("", 0)
         raise CommandError(terminal.wrap(f"Nothing was taken over: {error}"), 1) from error
     except KeyboardInterrupt:
-        told("", 0)
+        on_progress("", 0)
         raise CommandError("Nothing was taken over: the command was interrupted.", 1) from None
     finally:
-        for each, handler in before.items():
-            signal.signal(each, handler)
-    told("", 0)
+        for signum, handler in previous_handlers.items():
+            signal.signal(signum, handler)
+    on_progress("", 0)
     if not run.table:
         return run.data(report.wire())
     _show(run, report)
@@ -66,29 +67,32 @@ def adopt(run: Invocation) -> int:
 
 
 def _old_server(run: Invocation) -> tuple[OldStore, Sequence[OpensOldData]]:
-    """The store of the old server, and the seals that have unsealed it. Raises ConfigError and Unreadable."""
+    """Return the old server's storage and its auto-unseal seals, from the argument and ``-old-config``.
+
+    Raises ConfigError if the configuration is invalid, and Unreadable if the storage cannot be read.
+    """
     from ...server.config import load, variable
     from ...server.process.parts import make_each_seal
     from ...storage.vault_data import Files, OpensOldData, configured
 
-    file, given = run.flags.text("old-config"), [Files(Path(path)) for path in run.args]
+    file, stores = run.flags.text("old-config"), [Files(Path(path)) for path in run.args]
     config = load([file] if file else [], {})
-    if not given and config.storage is None:
+    if not stores and config.storage is None:
         raise CommandError("Name a snapshot, or the directory of the old server's storage.", 1)
     seals = [seal for seal in make_each_seal(config.seals).values() if isinstance(seal, OpensOldData)]
-    if given or config.storage is None:
-        return given[0], seals
+    if stores or config.storage is None:
+        return stores[0], seals
     options = dict(config.storage.options)
     if config.storage.type == "postgresql":
         options.setdefault("connection_url", variable("PG_CONNECTION_URL"))
     return configured(config.storage.type, options), seals
 
 
-_OLD = 24 * 3600  # a server that runs writes at least once a day
+_OLD = 24 * 3600  # a running server writes at least once a day
 
 
 class _Keys:
-    """Gets the unseal keys from a file, standard input or the terminal."""
+    """Supplies the old server's unseal keys from a file, standard input or the terminal."""
 
     def __init__(self, run: Invocation) -> None:
         self._run = run
@@ -96,6 +100,10 @@ class _Keys:
         self._files |= {f"{path.strip('/')}/": file for path, file in run.flags.pairs("namespace-keys-file").items()}
 
     def __call__(self, namespace: str, config: ShareConfig, problem: str = "") -> Sequence[bytes]:
+        """Return the unseal key shares for ``namespace`` ("" is the root), or an empty sequence if there are none.
+
+        ``problem`` says why the previous shares were rejected. Only shares that were typed at a prompt can be retried.
+        """
         from ...server.adoption.old_keys import parse_shares
 
         file = self._files.get(namespace, "")
@@ -105,19 +113,19 @@ class _Keys:
             return parse_shares(files.text(file)) if file and not problem else ()
         if problem:
             terminal.warn(terminal.wrap(f"One of these keys is wrong: {problem}. Enter them again."))
-        found: dict[bytes, None] = {}
-        while len(found) < config.threshold:
-            found |= dict.fromkeys(self._typed(f"Unseal key {len(found) + 1} of {config.threshold}", found.keys()))
-        return list(found)
+        shares: dict[bytes, None] = {}
+        while len(shares) < config.threshold:
+            shares |= dict.fromkeys(self._typed(f"Unseal key {len(shares) + 1} of {config.threshold}", shares.keys()))
+        return list(shares)
 
-    def _typed(self, which: str, known: Set[bytes]) -> Sequence[bytes]:
-        """Ask for a key until it is complete, and not one of those that are ``known``."""
+    def _typed(self, label: str, entered: Set[bytes]) -> Sequence[bytes]:
+        """Prompt for an unseal key until the input is valid and is not one of the shares already ``entered``."""
         from ...framework.errors import InvalidRequest
         from ...server.adoption.old_keys import parse_shares
 
         while True:
             text = self._run.prompt(
-                f"{which} of the old server (will be hidden): ",
+                f"{label} of the old server (will be hidden): ",
                 lambda reason: f"The unseal keys could not be read: {reason}. Use -keys-file.",
             )
             try:
@@ -125,46 +133,50 @@ class _Keys:
             except InvalidRequest as error:
                 terminal.warn(terminal.wrap(f"{error}. Enter it again."))
                 continue
-            if shares and not known & {*shares}:
+            if shares and not entered & {*shares}:
                 return shares
             terminal.warn("You have entered this key already." if shares else "This is not an unseal key.")
 
 
 def _progress() -> Told:
-    """Shows the current step in one line of a terminal, and nothing elsewhere. An empty step removes the line."""
+    """Return a callback that shows the current step on one line of the terminal. An empty step clears the line.
+
+    The callback does nothing if stderr is not a terminal.
+    """
     if not sys.stderr.isatty():
         return lambda step, number: None
 
-    def told(step: str, number: int) -> None:
-        line = f"{step}: {number:,}" if number else step
+    def show_progress(step: str, count: int) -> None:
+        line = f"{step}: {count:,}" if count else step
         print(f"\r\033[K{line[: terminal.WIDTH]}", end="", file=sys.stderr, flush=True)
 
-    return told
+    return show_progress
 
 
 def _show(run: Invocation, report: Report) -> None:
-    taken = [(what, f"{number:,}" if number else "empty") for what, number in report.taken.items()]
-    run.say(values.table(("Taken over", "Entries"), taken))
+    """Print what was migrated, skipped or preserved, and the numbers of entries read and written."""
+    migrated = [(area, f"{number:,}" if number else "empty") for area, number in report.taken.items()]
+    run.say(values.table(("Taken over", "Entries"), migrated))
     for title, rows in (
-        ("In part, or not at all:", [(each.path, each.why) for each in report.left]),
+        ("In part, or not at all:", [(skipped.path, skipped.why) for skipped in report.left]),
         ("Kept as it is, encrypted, for a later version:", list(report.kept.items())),
     ):
         if rows:
-            run.say(f"\n{title}\n" + "\n".join(terminal.wrap(f"{path}: {why}", "  ") for path, why in rows))
-    counts = [(kind, f"{each.read:,}", f"{each.written:,}") for kind, each in report.counts.items()]
+            run.say(f"\n{title}\n" + "\n".join(terminal.wrap(f"{path}: {reason}", "  ") for path, reason in rows))
+    counts = [(kind, f"{count.read:,}", f"{count.written:,}") for kind, count in report.counts.items()]
     run.say("\n" + values.table(("Kind", "Read", "Written"), counts))
     if report.last_write:
         run.say("\n" + terminal.wrap(_age(report.last_write, time.time())))
 
 
 def _age(last_write: float, now: float) -> str:
-    """Say when the old data was last written, and warn if that was long ago."""
-    when = time.strftime("%Y-%m-%d at %H:%M:%S UTC", time.gmtime(last_write))
-    said = f"The old data was last written on {when}."
+    """Return a message that says when the old data was last written, with a warning if that was over a day ago."""
+    timestamp = time.strftime("%Y-%m-%d at %H:%M:%S UTC", time.gmtime(last_write))
+    message = f"The old data was last written on {timestamp}."
     if now - last_write < _OLD:
-        return said
+        return message
     return (
-        f"{said} If the old server was used after that, this is an old copy, or the directory of a node that was "
+        f"{message} If the old server was used after that, this is an old copy, or the directory of a node that was "
         "behind: take a new snapshot, or the directory of the last leader."
     )
 

@@ -1,4 +1,4 @@
-"""``operator copy``: copy everything from another server."""
+"""``operator copy``: copy secrets and configuration from another server through its API."""
 
 from __future__ import annotations
 
@@ -18,44 +18,45 @@ if TYPE_CHECKING:
 
 
 def copy(run: Invocation) -> int:
+    """Copy from the server in ``-from`` to the current one. Returns exit code 2 if anything was not copied."""
     from ..client import Client, Settings
     from ..transport import TransportError, parse_address
 
-    new = run.client.settings
-    if not (given := run.flags.text("from")):
+    target_settings = run.client.settings
+    if not (source_address := run.flags.text("from")):
         raise CommandError("Set the address of the old server with -from.", 1)
     file = run.flags.text("from-token-file")
     if not (token := files.text(file).strip() if file else environment.lookup("FROM_TOKEN")):
         raise CommandError("Set the token for the old server with VAULT_FROM_TOKEN or -from-token-file.", 1)
     try:
-        address = parse_address(given)
+        address = parse_address(source_address)
     except TransportError as e:
         raise CommandError(f"-from: {e}", 1) from e
-    if address == new.address:
+    if address == target_settings.address:
         raise CommandError("-from is the address of the new server too. Set VAULT_ADDR to the new server.", 1)
-    tls = new.tls._replace(server_name="")
-    old = Client(Settings(address, tls, token, new.namespace, timeout=new.timeout))
+    tls = target_settings.tls._replace(server_name="")
+    source = Client(Settings(address, tls, token, target_settings.namespace, timeout=target_settings.timeout))
     with run.failing("Error copying"):
-        for client in (old, run.client):
-            client.entries("sys/mounts")  # a wrong address or token is no reason to try again
+        for client in (source, run.client):
+            client.entries("sys/mounts")  # fail early on a wrong address or token, which retries would not fix
     problems: list[str] = []
     try:
         mounts = [mount.strip("/") for mount in run.args]
-        asyncio.run(_copy(old, run.client, mounts, problems, widens=run.flags.on("allow-lost-restrictions")))
-    finally:  # also after an interruption, because the next run does not name everything again
+        asyncio.run(_copy(source, run.client, mounts, problems, widens=run.flags.on("allow-lost-restrictions")))
+    finally:  # also after an interruption, because the next run does not report every problem again
         if problems:
             terminal.error("\nNot copied:\n" + "\n".join(f"  {problem}" for problem in sorted(problems)))
     return 2 if problems else run.say("Success! Everything is copied.")
 
 
-async def _copy(old: Client, new: Client, mounts: Collection[str], problems: list[str], *, widens: bool) -> None:
-    """Copy everything, or only some mounts. Adds what could not be copied, and why, to ``problems``."""
+async def _copy(source: Client, target: Client, mounts: Collection[str], problems: list[str], *, widens: bool) -> None:
+    """Copy the given mounts, or everything if ``mounts`` is empty. Append what was not copied to ``problems``."""
     from ...server.apply.api import Refused
     from ..copying.everything import copy_namespace
     from ..copying.servers import NotCopied, Servers
     from ..http_api import HttpApi
 
-    apis = [HttpApi(client) for client in (old, new)]
+    apis = [HttpApi(client) for client in (source, target)]
     servers = Servers(*apis, allow_lost_restrictions=widens, may_export=_ExportConsent())
     servers.problems = problems
     try:
@@ -75,6 +76,9 @@ class _ExportConsent:
         self._asking = asyncio.Lock()  # several keys are copied concurrently
 
     async def __call__(self, key: str) -> bool:
+        """Return whether the transit key ``key`` may be made exportable. The user's first answer applies to all
+        keys.
+        """
         async with self._asking:
             if self._agreed is not False:
                 terminal.warn(f"Warning: copying {key} makes it exportable on the old server, which cannot be undone.")

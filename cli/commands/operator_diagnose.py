@@ -24,57 +24,64 @@ _VALIDATION = "Validate Config"
 
 
 def diagnose(run: Invocation) -> int:
+    """Run the startup checks and print the results.
+
+    Returns 0 if all pass, 1 for errors, 2 for warnings, and 4 if the configuration cannot be parsed.
+    """
     from ...server.diagnose import run as checks
 
     skip = run.flags.texts("skip")
-    if unknown := [each for each in skip if each not in _SKIPPABLE]:
+    if unknown := [name for name in skip if name not in _SKIPPABLE]:
         terminal.warn(f"-skip: {', '.join(unknown)} ignored; use {', '.join(_SKIPPABLE)}")
-    found = checks(_paths(run), skip, thorough=run.flags.on("debug"))
-    parsed = next(each for each in found.children if each.name == "Parse Configuration")
-    code = {"error": 1, "warn": 2}.get(found.worst, 0)
-    _show(run, found)
+    result = checks(_paths(run), skip, thorough=run.flags.on("debug"))
+    parsed = next(check for check in result.children if check.name == "Parse Configuration")
+    code = {"error": 1, "warn": 2}.get(result.worst, 0)
+    _show(run, result)
     return _UNREADABLE if parsed.status == "error" else code
 
 
 def validate(run: Invocation) -> int:
+    """Check the configuration files without starting a server. Returns 1 if there are errors, and otherwise 0."""
     from ...server.config import ConfigError, check, load, not_here, without_effect
     from ...server.diagnose import Check
     from ...server.process.parts import problems
 
-    found = Check(_VALIDATION)
+    result = Check(_VALIDATION)
     try:
         config = check(load(_paths(run)), here=False)
         for level, text in (*config.notices, *without_effect(config)):
             if level == "warn":
-                found.add("Check Directive", "warn", text)
+                result.add("Check Directive", "warn", text)
         for problem in problems(config):
-            found.add("Check Parts", "error", problem)
+            result.add("Check Parts", "error", problem)
         for missing in not_here(config):
-            found.add("Check Addresses", "warn", missing)
+            result.add("Check Addresses", "warn", missing)
     except ConfigError as error:
-        found.status = "error"
+        result.status = "error"
         for problem in error.problems:
-            found.add("Check Configuration Syntax", "error", problem)
-    _show(run, found)
-    return 1 if found.worst == "error" else 0
+            result.add("Check Configuration Syntax", "error", problem)
+    _show(run, result)
+    return 1 if result.worst == "error" else 0
 
 
 def _paths(run: Invocation) -> list[str]:
+    """Return the configuration paths from ``-config`` or the environment. Raises CommandError if there are none."""
     paths = run.flags.texts("config") or [path for path in (environment.lookup("CONFIG_PATH"),) if path]
     if not paths:
         raise CommandError("Must specify a configuration file using -config.", _NO_CONFIG)
     return paths
 
 
-def _show(run: Invocation, found: Check) -> None:
+def _show(run: Invocation, result: Check) -> None:
+    """Print a tree of check results, each with its status and advice."""
     if not run.table:
-        run.data(found.wire())
+        run.data(result.wire())
         return
     run.say(f"Caveau v{__version__}")
-    if found.name != _VALIDATION:
+    if result.name != _VALIDATION:
         run.say("\nResults:")
     colours = terminal.coloured(sys.stdout)
-    for depth, check in found.walk():
+    for depth, check in result.walk():
         status, indent = check.worst, "  " * depth
         mark = f"[ {_SHOWN[status]} ]"
         if colours:

@@ -18,26 +18,28 @@ _ORDER = ("unseal_keys_b64", "unseal_keys_hex", "unseal_shares", "unseal_thresho
 
 
 def init(run: Invocation) -> int:
+    """Initialize the server, and print its key shares and root token. With ``-status``, only report the state."""
     if run.flags.on("status"):
         return _status(run)
     body = _request(run)
     with run.failing("Error initializing"):
-        answer: dict[str, Any] = run.client.answer("PUT", "sys/init", body=body)
-    shown = {
-        "unseal_keys_b64": answer.get("keys_base64") or [],
-        "unseal_keys_hex": answer.get("keys") or [],
+        response: dict[str, Any] = run.client.answer("PUT", "sys/init", body=body)
+    result = {
+        "unseal_keys_b64": response.get("keys_base64") or [],
+        "unseal_keys_hex": response.get("keys") or [],
         "unseal_shares": body["secret_shares"],
         "unseal_threshold": body["secret_threshold"],
-        "recovery_keys_b64": answer.get("recovery_keys_base64"),
-        "recovery_keys_hex": answer.get("recovery_keys"),
+        "recovery_keys_b64": response.get("recovery_keys_base64"),
+        "recovery_keys_hex": response.get("recovery_keys"),
         "recovery_keys_shares": body["recovery_shares"],
         "recovery_keys_threshold": body["recovery_threshold"],
-        "root_token": answer.get("root_token") or "",
+        "root_token": response.get("root_token") or "",
     }
-    return run.once(lambda: _show(run, shown) if run.table else run.data({key: shown[key] for key in _ORDER}))
+    return run.once(lambda: _show(run, result) if run.table else run.data({key: result[key] for key in _ORDER}))
 
 
 def _status(run: Invocation) -> int:
+    """Print whether the server is initialized. Returns 0 if it is, and otherwise 2."""
     with run.failing("Error checking init status"):
         initialized = bool(run.client.answer("GET", "sys/init").get("initialized"))
     if run.table:
@@ -48,8 +50,11 @@ def _status(run: Invocation) -> int:
 
 
 def _request(run: Invocation) -> dict[str, Any]:
-    """The default is 5 shares with a threshold of 3, for the recovery key if the server has auto-unseal, else for the
-    unseal key."""
+    """Build the body for ``sys/init`` from the flags.
+
+    The default of 5 shares with a threshold of 3 applies to the recovery key with auto-unseal, and otherwise to the
+    unseal key.
+    """
     flags = run.flags
     recovery = _auto_unseal(run)
 
@@ -68,22 +73,24 @@ def _request(run: Invocation) -> dict[str, Any]:
 
 
 def _auto_unseal(run: Invocation) -> bool:
+    """Return whether the server uses auto-unseal, or False if its seal status cannot be read."""
     try:
         return bool(run.client.answer("GET", "sys/seal-status", preflight=True).get("recovery_seal"))
     except ClientError:
         return False  # the init request will report the problem
 
 
-def _show(run: Invocation, shown: dict[str, Any]) -> int:
-    keys, recovery = shown["unseal_keys_b64"], shown["recovery_keys_b64"] or []
+def _show(run: Invocation, result: dict[str, Any]) -> int:
+    """Print the key shares and the root token, with advice on storing them."""
+    keys, recovery = result["unseal_keys_b64"], result["recovery_keys_b64"] or []
     lines = [f"Unseal Key {number}: {key}" for number, key in enumerate(keys, 1)]
     lines += [f"Recovery Key {number}: {key}" for number, key in enumerate(recovery, 1)]
-    lines += ["", f"Initial Root Token: {shown['root_token']}", ""]
-    shares, threshold = shown["unseal_shares"], shown["unseal_threshold"]
+    lines += ["", f"Initial Root Token: {result['root_token']}", ""]
+    shares, threshold = result["unseal_shares"], result["unseal_threshold"]
     if recovery:
         lines += ["Success! Vault is initialized", "", terminal.wrap(
-            f"Recovery key initialized with {shown['recovery_keys_shares']} key shares and a key threshold of "
-            f"{shown['recovery_keys_threshold']}. Store the shares safely in separate places. They cannot unseal the "
+            f"Recovery key initialized with {result['recovery_keys_shares']} key shares and a key threshold of "
+            f"{result['recovery_keys_threshold']}. Store the shares safely in separate places. They cannot unseal the "
             "server, but authorize operations such as generating a root token."
         )]  # fmt: skip
     else:

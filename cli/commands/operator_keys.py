@@ -1,4 +1,4 @@
-"""Shared code of the commands for key shares: PGP keys, and input of shares."""
+"""Helpers for the commands that handle key shares: reading PGP keys and prompting for shares."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from ..invocation import Invocation
 
 
 def pgp_keys(run: Invocation, flag: str) -> list[str]:
-    """Read the public keys from a comma-separated list of files, in base64 as the API expects them. Empty without the
-    flag.
+    """Read the PGP public keys from the comma-separated files in ``flag``, and return them in base64.
 
-    An empty list is an error: the user would get the key shares in plaintext.
+    Returns an empty list if the flag is not set. An empty value raises CommandError, because the user would otherwise
+    receive the key shares in plaintext.
     """
     if not run.flags.given(flag):
         return []
@@ -24,6 +24,7 @@ def pgp_keys(run: Invocation, flag: str) -> list[str]:
 
 
 def _pgp_key(path: str) -> str:
+    """Read a binary, base64 or ASCII-armored PGP public key file, and return the key in base64."""
     if path.startswith("keybase:"):
         raise CommandError(f"{path}: Keybase is not supported; save the public key to a file, and use its name", 1)
     path = path.removeprefix("@")
@@ -34,13 +35,13 @@ def _pgp_key(path: str) -> str:
     if not raw.strip():
         raise CommandError(f"error reading PGP key: {path} is empty", 1)
     try:
-        written = files.decoded(raw)
+        text = files.decoded(raw)
     except UnicodeDecodeError:  # a binary key, or armor with a comment in another encoding
-        written = raw.decode("latin-1")
-    if _ARMOR in written:
-        return _unarmored(written[written.index(_ARMOR) :], path)
+        text = raw.decode("latin-1")
+    if _ARMOR in text:
+        return _unarmored(text[text.index(_ARMOR) :], path)
     try:
-        base64.b64decode(joined := "".join(written.split()), validate=True)
+        base64.b64decode(joined := "".join(text.split()), validate=True)
     except ValueError:
         return base64.b64encode(raw).decode("ascii")
     return joined
@@ -50,7 +51,7 @@ _ARMOR = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
 
 
 def _unarmored(armored: str, path: str) -> str:
-    """The base64 body of ASCII armor (RFC 9580 section 6.2), without headers and checksum."""
+    """Return the base64 body of ASCII armor (RFC 9580 section 6.2), without its headers and checksum."""
     lines = [line.strip() for line in armored.strip().splitlines()]
     body = lines[lines.index("") + 1 :] if "" in lines else lines[1:]
     joined = "".join(line for line in body if line and not line.startswith(("-----", "=")))
@@ -61,24 +62,24 @@ def _unarmored(armored: str, path: str) -> str:
     return joined
 
 
-def share_argument(run: Invocation, nonce_line: str, nonce: str, what: str = "Unseal Key") -> tuple[str, str]:
-    """Get a key share and the nonce of the operation.
+def share_argument(run: Invocation, nonce_line: str, nonce: str, label: str = "Unseal Key") -> tuple[str, str]:
+    """Read a key share from the argument or a prompt, and return it with the nonce of the operation.
 
-    With a share from the command line or standard input, ``-nonce`` is required, so that the share cannot count towards
-    an operation that someone else has started. At a terminal, the nonce is shown before the prompt.
+    A share from the command line or standard input requires ``-nonce``, so that it cannot count towards an operation
+    that someone else started. On a terminal, ``nonce_line`` is printed before the prompt.
     """
-    given = run.flags.text("nonce").strip()
+    flag_nonce = run.flags.text("nonce").strip()
     if run.args:
-        if not given:
+        if not flag_nonce:
             raise CommandError("Missing nonce value: specify it via the -nonce flag", 1)
         share = files.argument(run.args[0])
-        return share, given
+        return share, flag_nonce
     print(nonce_line, flush=True)
     share = run.prompt(
-        f"{what} (will be hidden): ",
+        f"{label} (will be hidden): ",
         lambda reason: (
             "An error occurred attempting to ask for the unseal key. Run the command from a terminal, or "
             f'pass "-" as the argument to read the key from standard input. The raw error was: {reason}'
         ),
     ).strip()
-    return share, given or nonce
+    return share, flag_nonce or nonce

@@ -17,6 +17,7 @@ _log = logging.getLogger(__name__)
 
 
 def migrate(run: Invocation) -> int:
+    """Copy all entries between the two storage backends in ``-config``, or abandon a migration with ``-reset``."""
     from ...server.config import ConfigError
     from ...server.logs import logs
     from ...server.logs.log_levels import LEVELS
@@ -43,9 +44,9 @@ def migrate(run: Invocation) -> int:
     return run.say("\nSuccess! All of the keys have been migrated.")
 
 
-def _tell(copied: int, last: str) -> None:
+def _tell(copied: int, last_key: str) -> None:
     _log.info("%d entries copied", copied)
-    _log.debug("the last copied key is %s", last)
+    _log.debug("the last copied key is %s", last_key)
 
 
 MIGRATE = Command(

@@ -21,7 +21,7 @@ _SETTINGS = {
     "Min Quorum": "min_quorum",
     "Max Trailing Logs": "max_trailing_logs",
 }
-# Titles of a server's state in a table, and the original's names in JSON and YAML.
+# Maps table titles, and the Vault CLI's JSON and YAML names, to the API fields of a server's state.
 _SERVER = {
     "Name": "name", "Address": "address", "Status": "status", "Node Status": "node_status", "Healthy": "healthy",
     "Last Contact": "last_contact", "Last Term": "last_term", "Last Index": "last_index", "Version": "version",
@@ -43,32 +43,33 @@ _MEMBER_MACHINE = ("hostname", "api_address", "cluster_address", "active_node", 
 
 
 def join(run: Invocation) -> int:
+    """Join the server to a Raft cluster, given a node's API address or an auto-join configuration."""
     if len(run.args) > 1:
         raise CommandError(f"Too many arguments (expected 0-1, got {len(run.args)})", 1)
-    where, flags = (run.args or [""])[0].strip(), run.flags
-    by_name = bool(where) and "://" not in where
+    target, flags = (run.args or [""])[0].strip(), run.flags
+    is_auto_join = bool(target) and "://" not in target
     body = {
-        "leader_api_addr": "" if by_name else where,
+        "leader_api_addr": "" if is_auto_join else target,
         "leader_ca_cert": _content(flags.text("leader-ca-cert"), "leader-ca-cert"),
         "leader_client_cert": _content(flags.text("leader-client-cert"), "leader-client-cert"),
         "leader_client_key": _content(flags.text("leader-client-key"), "leader-client-key"),
         "retry": flags.on("retry"), "non_voter": flags.on("non-voter"),
     }  # fmt: skip
-    if by_name:
-        body |= {"auto_join": where, "auto_join_scheme": flags.text("auto-join-scheme"),
+    if is_auto_join:
+        body |= {"auto_join": target, "auto_join_scheme": flags.text("auto-join-scheme"),
                  "auto_join_port": flags.number("auto-join-port")}  # fmt: skip
     if file := flags.text("join-token-file"):
         body["join_token"] = _content(f"@{file}", "join-token-file").strip()
     with run.failing("Error joining the node to the Raft cluster"):
-        answer = run.client.answer("POST", f"{_PATH}/join", body=body)
-    for warning in answer.get("warnings") or ():
+        response = run.client.answer("POST", f"{_PATH}/join", body=body)
+    for warning in response.get("warnings") or ():
         terminal.warn(terminal.wrap(f"WARNING! {warning}") + "\n")
-    joined = bool(answer.get("joined"))
+    joined = bool(response.get("joined"))
     return run.rows([("Joined", values.text(joined))]) if run.table else run.data({"joined": joined})
 
 
 def _content(text: str, flag: str) -> str:
-    """The value of a flag: the text itself, or the content of the file after ``@``."""
+    """Return a flag's value, or the contents of the file if it has the form ``@FILE``."""
     if not text.startswith("@"):
         return text
     try:
@@ -95,25 +96,28 @@ def list_peers(run: Invocation) -> int:
         return run.secret(secret)
     servers = ((secret.get("data") or {}).get("config") or {}).get("servers") or []
     rows = [
-        (str(each.get("node_id", "")), str(each.get("address", "")),
-         "leader" if each.get("leader") else "follower", values.text(bool(each.get("voter"))))
-        for each in servers
+        (str(server.get("node_id", "")), str(server.get("address", "")),
+         "leader" if server.get("leader") else "follower", values.text(bool(server.get("voter"))))
+        for server in servers
     ]  # fmt: skip
     return run.rows(rows, ("Node", "Address", "State", "Voter"))
 
 
-def _change(path: str, doing: str, done: str) -> Any:
+def _change(path: str, action: str, success_message: str) -> Any:
+    """Return a command handler that writes the server ID argument to the Raft endpoint ``path``."""
+
     def handler(run: Invocation) -> int:
         if len(run.args) != 1:
             raise CommandError(f"Incorrect arguments (expected 1, got {len(run.args)})", 1)
-        with run.failing(f"Error {doing}"):
+        with run.failing(f"Error {action}"):
             run.client.write(f"{_PATH}/{path}", {"server_id": run.args[0].strip()})
-        return run.say(done)
+        return run.say(success_message)
 
     return handler
 
 
 def get_config(run: Invocation) -> int:
+    """Print the autopilot configuration."""
     with run.failing("Error reading autopilot configuration"):
         secret = run.client.read_strict(f"{_PATH}/autopilot/configuration")
     data = (secret or {}).get("data") or {}
@@ -123,6 +127,7 @@ def get_config(run: Invocation) -> int:
 
 
 def set_config(run: Invocation) -> int:
+    """Update the autopilot settings that are given as flags."""
     flags, body = run.flags, dict[str, Any]()
     for flag in _SETTING_FLAGS:
         if flags.given(flag.name):
@@ -134,6 +139,7 @@ def set_config(run: Invocation) -> int:
 
 
 def state(run: Invocation) -> int:
+    """Print the health of the cluster and of each node, as autopilot reports it."""
     with run.failing("Error checking autopilot state"):
         secret = run.client.read_strict(f"{_PATH}/autopilot/state")
     data = (secret or {}).get("data") or {}
@@ -143,7 +149,7 @@ def state(run: Invocation) -> int:
     if not run.table:
         return run.data({
             "Healthy": data.get("healthy"), "FailureTolerance": data.get("failure_tolerance"),
-            "Servers": {name: _machine(each) for name, each in servers.items()},
+            "Servers": {name: _machine(server) for name, server in servers.items()},
             "Leader": data.get("leader"), "Voters": data.get("voters"), "NonVoters": data.get("non_voters"),
             "Upgrade": None, "OptimisticFailureTolerance": 0,
         })  # fmt: skip
@@ -151,21 +157,23 @@ def state(run: Invocation) -> int:
         f"{title + ':':33}{values.text(data.get(name))}"
         for title, name in (("Healthy", "healthy"), ("Failure Tolerance", "failure_tolerance"), ("Leader", "leader"))
     ]
-    lines += ["Voters:", *(f"   {each}" for each in data.get("voters") or [])]
+    lines += ["Voters:", *(f"   {node_id}" for node_id in data.get("voters") or [])]
     if data.get("non_voters"):
-        lines += ["Non Voters:", *(f"   {each}" for each in data["non_voters"])]
+        lines += ["Non Voters:", *(f"   {node_id}" for node_id in data["non_voters"])]
     lines.append("Servers:")
-    for name, each in servers.items():
+    for name, server in servers.items():
         lines.append(f"   {name}")
-        lines += [f"      {title + ':':19}{values.text(each.get(key))}" for title, key in _SERVER.items()]
+        lines += [f"      {title + ':':19}{values.text(server.get(key))}" for title, key in _SERVER.items()]
     return run.say("\n".join(lines) + "\n")
 
 
 def _machine(server: dict[str, Any]) -> dict[str, Any]:
+    """Return a server's autopilot state with the field names of the Vault CLI's JSON output."""
     return {title: server.get(name, "") for title, name in _SERVER_MACHINE.items()}
 
 
 def members(run: Invocation) -> int:
+    """List the HA nodes from ``sys/ha-status``."""
     with run.failing("Error reading the cluster's members"):
         nodes = run.client.answer("GET", "sys/ha-status").get("nodes") or []
     if not run.table:

@@ -19,16 +19,19 @@ _YES = "yes"
 
 
 class Survivor(NamedTuple):
+    """The data directory of a surviving node, and the position of its Raft log."""
+
     folder: Path
     position: Position
 
     @property
     def ahead(self) -> tuple[int, int]:
-        """A node with a greater value has every entry that both nodes have acknowledged (Raft, section 5.4.1)."""
+        """The sort key for how up to date the log is: the last term, then the last index (Raft §5.4.1)."""
         return self.position.term, self.position.last
 
 
 def recover(run: Invocation) -> int:
+    """Run the recovery, and convert storage errors to a CommandError."""
     from ...framework.errors import CaveauError
 
     try:
@@ -38,18 +41,22 @@ def recover(run: Invocation) -> int:
 
 
 def _recover(run: Invocation) -> int:
+    """Rewrite the Raft configuration in the first data directory so that its node is the only member.
+
+    Raises CommandError if another given directory has a newer log, or if the user does not confirm.
+    """
     from ...storage.raft.interface import Server
     from ...storage.raft.repair import force, inspect
 
     chosen = Path(run.args[0])
-    others = [Path(folder) for folder in run.args[1:]]
-    survivors = [Survivor(folder, inspect(folder)) for folder in (chosen, *others)]
+    others = [Path(directory) for directory in run.args[1:]]
+    survivors = [Survivor(directory, inspect(directory)) for directory in (chosen, *others)]
     members = survivors[0].position.configuration
     if not members.servers:
         raise CommandError(f"{chosen}: this node is not in a cluster: start it and join one, or restore a snapshot", 1)
     node = _node(run, chosen, [server.id for server in members.servers])
-    own = members.find(node)
-    assert own is not None
+    member = members.find(node)
+    assert member is not None
     _show(survivors, [f"{s.id} at {s.address}" + ("" if s.voter else ", non-voter") for s in members.servers])
     best = max(survivors, key=lambda survivor: survivor.ahead)
     if best.ahead > survivors[0].ahead:
@@ -57,44 +64,46 @@ def _recover(run: Invocation) -> int:
             f"Refused: {best.folder} has a newer log (term {best.position.term}, entry {best.position.last}) than "
             f"{chosen}, whose additional entries would be lost. Recover from {best.folder} instead.", 1,
         )  # fmt: skip
-    unseen = len(members.voters) - len(survivors)
-    if unseen > 0:
+    missing_voters = len(members.voters) - len(survivors)
+    if missing_voters > 0:
         terminal.warn(terminal.wrap(
-            f"{unseen} of {len(members.voters)} voters cannot be compared. If one of them survives, stop here, "
+            f"{missing_voters} of {len(members.voters)} voters cannot be compared. If one of them survives, stop here, "
             "copy its directory to this host, and add it to the command. It may have entries that this node lacks."
         ))  # fmt: skip
-    _confirm(run, node, own.address)
-    address = run.flags.text("cluster-addr") or own.address
-    done = force(chosen, [Server(node, address)])
-    run.say(f"Success! {node} is now a cluster of one node, with all entries up to {done.applied}.\n")
+    _confirm(run, node, member.address)
+    address = run.flags.text("cluster-addr") or member.address
+    position = force(chosen, [Server(node, address)])
+    run.say(f"Success! {node} is now a cluster of one node, with all entries up to {position.applied}.\n")
     return run.say(terminal.wrap(
         "Start and unseal it, and check that your data is there. Then empty the data directories of all other nodes, "
         "including the survivors, and join them to it. Data of the old cluster must never be used again."
     ))  # fmt: skip
 
 
-def _node(run: Invocation, folder: Path, known: list[str]) -> str:
-    """The id of the node to which the directory belongs."""
-    file = folder / "node-id"
+def _node(run: Invocation, directory: Path, member_ids: list[str]) -> str:
+    """Return the ID of the node that owns a data directory. Raises CommandError unless it is in ``member_ids``."""
+    file = directory / "node-id"
     node = run.flags.text("node-id") or (file.read_text().strip() if file.exists() else "")
-    if not node and len(known) == 1:
-        return known[0]
-    if node not in known:
-        which = f"{node} is not a member" if node else "see node_id in its configuration"
-        raise CommandError(f"-node-id must be one of the members of the cluster: {', '.join(known)}; {which}.", 1)
+    if not node and len(member_ids) == 1:
+        return member_ids[0]
+    if node not in member_ids:
+        hint = f"{node} is not a member" if node else "see node_id in its configuration"
+        raise CommandError(f"-node-id must be one of the members of the cluster: {', '.join(member_ids)}; {hint}.", 1)
     return node
 
 
 def _show(survivors: list[Survivor], members: list[str]) -> None:
+    """Print the cluster members, and the log position of each survivor."""
     print("Members of the cluster, as this node knows them:\n  " + "\n  ".join(members) + "\n")
     rows = [
-        (str(each.folder), str(each.position.term), str(each.position.last), str(each.position.applied))
-        for each in survivors
+        (str(survivor.folder), str(survivor.position.term), str(survivor.position.last), str(survivor.position.applied))
+        for survivor in survivors
     ]
     print(values.table(("Directory", "Term", "Last entry", "Applied"), rows) + "\n")
 
 
 def _confirm(run: Invocation, node: str, address: str) -> None:
+    """Require the user to type "yes", unless ``-yes`` is set. Raises CommandError for any other input."""
     if run.flags.on("yes"):
         return
     print(terminal.wrap(

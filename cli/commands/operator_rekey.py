@@ -16,14 +16,15 @@ from .operator_keys import pgp_keys, share_argument
 
 
 class Operation(NamedTuple):
-    """The words and endpoints that differ between the two commands."""
+    """The endpoints and wording that differ between ``rekey`` and ``rotate-keys``."""
 
     noun: str  # "rekey" or "rotation"
     start: str  # the method of the request to ``init``
-    base: dict[str, str]  # the path, by target
+    base: dict[str, str]  # the base path for each -target
     backup: dict[str, str]
 
     def path(self, run: Invocation) -> str:
+        """Return the base API path for ``-target``. Raises CommandError if the target is unknown."""
         target = run.flags.text("target").lower()
         base = self.base.get(target)
         if base is None:
@@ -31,7 +32,7 @@ class Operation(NamedTuple):
         return base
 
 
-# The fields of a status in JSON and YAML, in the original's order, with defaults for missing values.
+# The status fields for JSON and YAML output, in the Vault CLI's order, with defaults for missing values.
 _STATUS: dict[str, Any] = {
     "nonce": "", "started": False, "t": 0, "n": 0, "progress": 0, "required": 0, "pgp_fingerprints": None,
     "backup": False, "verification_required": False, "verification_nonce": "",
@@ -51,6 +52,7 @@ ROTATE_API = Operation(
 
 
 def run_operation(run: Invocation, api: Operation) -> int:
+    """Perform the rekey step that the flags select. Without such a flag, submit a key share."""
     base, verify = api.path(run), run.flags.on("verify")
     flags = run.flags
     if flags.on("backup-delete"):
@@ -69,6 +71,7 @@ def run_operation(run: Invocation, api: Operation) -> int:
 
 
 def _init(run: Invocation, api: Operation, base: str) -> int:
+    """Start a rekey and print its status, with a warning if the new keys will not be PGP-encrypted."""
     keys = pgp_keys(run, "pgp-keys")
     body = {
         "secret_shares": run.flags.number("key-shares"), "secret_threshold": run.flags.number("key-threshold"),
@@ -89,6 +92,7 @@ def _init(run: Invocation, api: Operation, base: str) -> int:
 
 
 def _provide(run: Invocation, api: Operation, base: str, verify: bool) -> int:
+    """Submit one key share to a rekey or its verification, and print the progress or the final result."""
     part = "verify" if verify else "init"
     with run.failing(f"Error getting {api.noun} status"):
         status = run.client.answer("GET", f"{base}/{part}", preflight=True)
@@ -157,6 +161,7 @@ def _show_status(run: Invocation, status: dict[str, Any], verify: bool) -> int:
 
 
 def _show_keys(run: Invocation, status: dict[str, Any], result: dict[str, Any]) -> int:
+    """Print the new key shares of a completed rekey, and what to do with them."""
     if not run.table:
         return run.data(result)
     fingerprints = result.get("pgp_fingerprints") or []
@@ -191,6 +196,7 @@ def _show_keys(run: Invocation, status: dict[str, Any], result: dict[str, Any]) 
 
 
 def _verified(run: Invocation, result: dict[str, Any]) -> int:
+    """Report that the new key shares were verified and are now active."""
     if not run.table:
         return run.data(result)
     return run.say("\n" + terminal.wrap(

@@ -21,6 +21,7 @@ _OTP_ALPHABET = string.digits + string.ascii_letters
 
 
 def generate_root(run: Invocation) -> int:
+    """Perform the step of root token generation that the flags select. Without such a flag, submit a key share."""
     flags = run.flags
     if flags.on("generate-otp"):
         return _generate_otp(run)
@@ -38,23 +39,28 @@ def generate_root(run: Invocation) -> int:
 
 
 def _call(run: Invocation, method: str, part: str, body: Any = None) -> dict[str, Any]:
-    """Call Vault's endpoint, which requires no token. If it is disabled on the server, call the one that requires a
-    token."""
-    kinds = ("generate-recovery-token",) if run.flags.on("recovery-token") else ("generate-root", "generate-root-token")
-    for kind in kinds:
-        path = f"sys/{kind}/{part}"
+    """Call the generate-root endpoint ``part``, and return the response data (empty for DELETE).
+
+    If Vault's unauthenticated endpoint is disabled (404 or 405), fall back to the one that requires a token.
+    """
+    endpoints = (
+        ("generate-recovery-token",) if run.flags.on("recovery-token") else ("generate-root", "generate-root-token")
+    )
+    for endpoint in endpoints:
+        path = f"sys/{endpoint}/{part}"
         try:
             if method != "DELETE":
                 return run.client.answer(method, path, body=body)
             run.client.request(method, path)
             break
         except APIError as e:
-            if e.status not in (404, 405) or kind == kinds[-1]:
+            if e.status not in (404, 405) or endpoint == endpoints[-1]:
                 raise
     return {}
 
 
 def _init(run: Invocation) -> int:
+    """Start a root token generation and print its status, which includes any generated OTP."""
     body = {"otp": run.flags.text("otp"), "pgp_key": "".join(pgp_keys(run, "pgp-key"))}
     with run.failing("Error initializing root generation"):
         status = _call(run, "PUT", "attempt", body)
@@ -67,6 +73,7 @@ def _init(run: Invocation) -> int:
 
 
 def _provide(run: Invocation, status: dict[str, Any]) -> int:
+    """Submit one key share, and print the new status. Raises CommandError if no generation is in progress."""
     if not status.get("started"):
         raise CommandError('No root generation is in progress. Start one with the "-init" flag.', 1)
     nonce = str(status.get("nonce") or "")
@@ -92,6 +99,7 @@ def _show(run: Invocation, status: dict[str, Any]) -> int:
 
 
 def _generate_otp(run: Invocation) -> int:
+    """Generate and print a random OTP of the length that the server requires."""
     with run.failing("Error getting root generation status"):
         length = int(_call(run, "GET", "attempt").get("otp_length") or 0)
     if not length:
@@ -101,6 +109,7 @@ def _generate_otp(run: Invocation) -> int:
 
 
 def _decode(run: Invocation) -> int:
+    """Decode the encoded root token in ``-decode`` by XORing it with ``-otp``, and print it."""
     encoded, otp = files.argument(run.flags.text("decode")), run.flags.text("otp")
     if not otp:
         raise CommandError("Missing otp: use -otp to supply it", 1)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _PATH = "sys/storage/raft/snapshot"
 _OF_VAULT = 2
-"""How many parts of a key say to which mount it belongs, in Vault's store."""
+"""The number of path segments that identify the mount in a key of Vault's storage."""
 _KEYS = (
     Flag("config", "strings", "Configuration of the server, if it has auto-unseal. May be repeated."),
     Flag("keys-file", "string", "A file with the unseal keys, one per line; - is standard input."),
@@ -34,17 +34,18 @@ T = TypeVar("T")
 
 
 def save(run: Invocation) -> int:
+    """Download a snapshot to a file, and verify it by unpacking it."""
     from ...storage.snapshots import unpack
 
     target = run.args[0]
     if not target:
         raise CommandError("Output file name is required", 1)
     with _local(target), run.failing("Error taking the snapshot"), outputs.writing(target) as file:
-        with run.client.lines(_PATH, {}) as pieces:
-            file.writelines(pieces)
+        with run.client.lines(_PATH, {}) as chunks:
+            file.writelines(chunks)
         file.flush()
-        with tempfile.TemporaryDirectory(dir=os.path.dirname(file.name)) as folder:
-            unpack(Path(file.name), Path(folder), of_vault=True)
+        with tempfile.TemporaryDirectory(dir=os.path.dirname(file.name)) as directory:
+            unpack(Path(file.name), Path(directory), of_vault=True)
     return 0
 
 
@@ -66,34 +67,36 @@ def restore(run: Invocation) -> int:
 
 
 def inspect(run: Invocation) -> int:
+    """Verify a snapshot file, and print its metadata and the number and size of its entries by area."""
     shares = _shares(run)
     depth = run.flags.number("depth") if run.flags.given("depth") else None
     if depth is not None and depth < 0:
         raise CommandError("-depth must not be negative", 1)
 
-    async def look() -> tuple[dict[str, Any], dict[str, Any]]:
+    async def read_snapshot() -> tuple[dict[str, Any], dict[str, Any]]:
         from ...server.snapshots.opened import opened
 
-        # Only the keys of Caveau's snapshots can be used.
+        # Keys can only unseal Caveau's own snapshots, so Vault's are accepted only without keys.
         async with opened(_file(run.args[0]), of_vault=not (shares or run.flags.texts("config"))) as snapshot:
             await _unseal(run, snapshot, shares)
             parts = _OF_VAULT if depth is None and "caveau" not in snapshot.meta else depth
             return dict(snapshot.meta), await asyncio.to_thread(snapshot.areas, run.flags.text("filter"), parts)
 
-    meta, areas = _done(run, look)
-    entries, size = sum(each.entries for each in areas.values()), sum(each.size for each in areas.values())
+    meta, areas = _done(run, read_snapshot)
+    entries, size = sum(area.entries for area in areas.values()), sum(area.size for area in areas.values())
     details = run.flags.on("details")
     if not run.table:
-        shown = {name: {"entries": each.entries, "size": each.size} for name, each in areas.items()}
-        return run.data(meta | ({"entries": entries, "size": size, "areas": shown} if details else {}))
+        area_stats = {name: {"entries": area.entries, "size": area.size} for name, area in areas.items()}
+        return run.data(meta | ({"entries": entries, "size": size, "areas": area_stats} if details else {}))
     run.rows([(name.replace("_", " ").capitalize(), values.text(value)) for name, value in sorted(meta.items())])
     if not details:
         return 0
-    rows = [(name, str(each.entries), str(each.size)) for name, each in areas.items()]
+    rows = [(name, str(area.entries), str(area.size)) for name, area in areas.items()]
     return run.say("\n" + values.table(("Area", "Entries", "Bytes"), [*rows, ("Total", str(entries), str(size))]))
 
 
 def diff(run: Invocation) -> int:
+    """Print how many entries were added, removed and changed between two snapshot files, by area."""
     shares = _shares(run)
 
     async def compare() -> dict[str, Any]:
@@ -108,21 +111,23 @@ def diff(run: Invocation) -> int:
     changes = _done(run, compare)
     if not run.table:
         return run.data({
-            name: {"added": each.added, "removed": each.removed, "changed": each.changed}
-            for name, each in changes.items()
+            name: {"added": change.added, "removed": change.removed, "changed": change.changed}
+            for name, change in changes.items()
         })  # fmt: skip
     if not changes:
         return run.say("The snapshots hold the same entries.")
-    rows = [(name, str(each.added), str(each.removed), str(each.changed)) for name, each in changes.items()]
+    rows = [(name, str(change.added), str(change.removed), str(change.changed)) for name, change in changes.items()]
     return run.rows(rows, ("Area", "Added", "Removed", "Changed"))
 
 
 def recover(run: Invocation) -> int:
-    """Show a secret from a snapshot, or write it back to the server. For a folder, list its secrets, or write back all
-    of them."""
+    """Print a KV secret from a snapshot or, with ``-write``, write it back to the server.
+
+    If the path ends with a slash, list the secrets in that folder, or write all of them back.
+    """
     file, path = run.args
     namespace = run.flags.text("namespace").strip("/")
-    writes, version = run.flags.on("write"), run.flags.number("version")
+    write_back, version = run.flags.on("write"), run.flags.number("version")
     if version and path.endswith("/"):
         raise CommandError("-version is for single secrets, not for folders", 1)
     shares = _shares(run)
@@ -130,52 +135,54 @@ def recover(run: Invocation) -> int:
     async def read() -> tuple[list[str], list[tuple[str, str, dict[str, Any]]]]:
         from ...server.snapshots.opened import Deleted, opened
 
-        home = f"{namespace}/" if namespace else ""
+        namespace_path = f"{namespace}/" if namespace else ""
         async with opened(_file(file)) as snapshot:
             await _unseal(run, snapshot, shares, required=True)
             if not path.endswith("/"):
-                return [], [await snapshot.read(home, path, version)]
-            names, found = await snapshot.names(home, path), []
-            for name in names if writes else ():
+                return [], [await snapshot.read(namespace_path, path, version)]
+            names, recovered = await snapshot.names(namespace_path, path), []
+            for name in names if write_back else ():
                 with contextlib.suppress(Deleted):
-                    found.append(await snapshot.read(home, name))
-            if writes and not found:
+                    recovered.append(await snapshot.read(namespace_path, name))
+            if write_back and not recovered:
                 raise Deleted(f"all secrets below {path} were deleted when the snapshot was taken")
-            return names, found
+            return names, recovered
 
     names, secrets = _done(run, read)
-    if not writes:
+    if not write_back:
         if names:
             return keys(run, {"data": {"keys": names}}, path)
         return run.secret({"data": secrets[0][2]}, run.flags.text("field"))
-    for engine, where, data in secrets:
-        with run.failing(f"Error writing data to {where}"):
-            if engine == "2":
-                _write_version(run, where, data)
+    for kv_version, api_path, data in secrets:
+        with run.failing(f"Error writing data to {api_path}"):
+            if kv_version == "2":
+                _write_version(run, api_path, data)
             else:
-                run.client.write(where, data)
-        run.success(f"Data of the snapshot written to: {where}")
+                run.client.write(api_path, data)
+        run.success(f"Data of the snapshot written to: {api_path}")
     return 0
 
 
-def _write_version(run: Invocation, where: str, data: dict[str, Any]) -> None:
+def _write_version(run: Invocation, path: str, data: dict[str, Any]) -> None:
+    """Write ``data`` as a new KV v2 version. After a 400, retry with check-and-set on the current version."""
     try:
-        run.client.write(where, {"data": data})
+        run.client.write(path, {"data": data})
     except APIError as error:
         if error.status != 400:
             raise
-        # Some secrets can only be written by requests that name their present version.
-        present = (run.client.read(where) or {}).get("data") or {}
-        version = (present.get("metadata") or {}).get("version") or 0
-        run.client.write(where, {"data": data, "options": {"cas": version}})
+        # A secret with cas_required accepts only writes that name its current version.
+        current = (run.client.read(path) or {}).get("data") or {}
+        version = (current.get("metadata") or {}).get("version") or 0
+        run.client.write(path, {"data": data, "options": {"cas": version}})
 
 
-def _file(given: str) -> Path:
-    """The path of a snapshot. ``-`` is standard input."""
-    return Path("/dev/stdin" if given == "-" else given)
+def _file(argument: str) -> Path:
+    """Return the path of a snapshot file, where ``-`` means standard input."""
+    return Path("/dev/stdin" if argument == "-" else argument)
 
 
 def _shares(run: Invocation) -> list[str]:
+    """Read the unseal keys from ``-keys-file``, one per line. Returns an empty list if the flag is not set."""
     source = run.flags.text("keys-file")
     if not source:
         return []
@@ -186,7 +193,9 @@ def _shares(run: Invocation) -> list[str]:
 
 
 async def _unseal(run: Invocation, snapshot: Opened, shares: list[str], *, required: bool = False) -> None:
-    """Unseal a snapshot with the given keys, if there are any. Missing keys are only prompted for if ``required``."""
+    """Unseal a snapshot with the seal in ``-config`` or with ``shares``. Prompt for missing keys only if
+    ``required``.
+    """
     from ...server.config import load
     from ...server.process.parts import make_seal
     from ...storage.seals.shamir import ShamirSeal
@@ -207,6 +216,7 @@ async def _unseal(run: Invocation, snapshot: Opened, shares: list[str], *, requi
 
 
 def _done(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    """Run the coroutine function ``work``, and convert snapshot, configuration and file errors to a CommandError."""
     from ...framework.errors import CaveauError
     from ...server.config import ConfigError
 
@@ -219,7 +229,7 @@ def _done(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
 
 @contextlib.contextmanager
 def _local(path: str) -> Iterator[None]:
-    """Convert errors with a file to a message."""
+    """Convert file and snapshot errors raised in the block to a CommandError that names the file."""
     from ...framework.errors import CaveauError
 
     try:

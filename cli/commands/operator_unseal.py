@@ -13,7 +13,7 @@ from .status import show_seal_status
 
 
 def key_argument(run: Invocation, arguments: list[str]) -> str:
-    """The key share: from the argument, from standard input for ``-``, or from a prompt."""
+    """Read a key share from the argument, from standard input if that is ``-``, or from a hidden prompt."""
     if arguments:
         return files.argument(arguments[0])
     return run.prompt(
@@ -37,7 +37,7 @@ def unseal(run: Invocation) -> int:
         try:
             leader = run.client.answer("GET", "sys/leader")
         except ClientError:
-            leader = {}  # a node may not know the leader directly after its unseal
+            leader = {}  # a node may not know the leader right after it is unsealed
     return show_seal_status(run, status, leader)
 
 

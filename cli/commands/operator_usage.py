@@ -1,4 +1,4 @@
-"""``operator usage``: how many clients a server has had."""
+"""``operator usage``: report client counts by namespace."""
 
 from __future__ import annotations
 
@@ -19,40 +19,43 @@ _COUNTS = {
 
 
 def usage(run: Invocation) -> int:
+    """Print the client counts per namespace for the requested period."""
     query = {name.replace("-", "_"): _moment(run, name) for name in ("start-time", "end-time") if run.flags.text(name)}
     with run.failing("Error retrieving client counts"):
         secret = run.client.read("sys/internal/counters/activity", query)
-        found = opened(secret)
-    if not secret or not found:
+        activity = opened(secret)
+    if not secret or not activity:
         raise CommandError("The server has not counted any clients")
     if not run.table:
         return run.secret(secret)
     run.warnings(secret)
-    run.say(f"Period start: {found.get('start_time')}\nPeriod end: {found.get('end_time')}\n")
+    run.say(f"Period start: {activity.get('start_time')}\nPeriod end: {activity.get('end_time')}\n")
     rows = [
-        _row(each.get("namespace_path") or "[root]", each.get("counts")) for each in found.get("by_namespace") or ()
+        _row(namespace.get("namespace_path") or "[root]", namespace.get("counts"))
+        for namespace in activity.get("by_namespace") or ()
     ]
-    return run.rows([*rows, _row("Total", found.get("total"))], ("Namespace path", *_COUNTS.values()))
+    return run.rows([*rows, _row("Total", activity.get("total"))], ("Namespace path", *_COUNTS.values()))
 
 
 def _row(name: str, counts: dict[str, Any] | None) -> list[str]:
+    """Return a table row with ``name`` and its client counts."""
     return [name, *(values.text((counts or {}).get(key) or 0) for key in _COUNTS)]
 
 
 def _moment(run: Invocation, name: str) -> str:
-    """The time in a flag, in RFC 3339. It is given as such, or as a month, a day or a Unix timestamp."""
+    """Return the time in flag ``name`` in RFC 3339. The flag may be a time, a month, a day or a Unix timestamp."""
     text = run.flags.text(name)
     try:
         if text.isdecimal() and len(text) > 4:
-            moment = datetime.fromtimestamp(int(text), UTC)
+            parsed = datetime.fromtimestamp(int(text), UTC)
         else:
-            moment = datetime.fromisoformat(f"{text}-01" if len(text) == len("2026-01") else text)
+            parsed = datetime.fromisoformat(f"{text}-01" if len(text) == len("2026-01") else text)
     except (ValueError, OverflowError, OSError):
         raise CommandError(
             f'invalid value "{text}" for flag -{name}: use a time such as 2026-01 or 2026-01-31', 1
         ) from None
-    moment = moment if moment.tzinfo else moment.replace(tzinfo=UTC)
-    return moment.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    parsed = parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)
+    return parsed.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 USAGE = Command(

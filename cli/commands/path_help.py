@@ -12,12 +12,12 @@ from .data import path_argument
 def path_help(run: Invocation) -> int:
     path = path_argument(run.args[0])
     with run.failing("Error retrieving help"):
-        answer = run.client.answer("GET", path, query={"help": "1"})
-    if not isinstance(answer, dict):
+        response = run.client.answer("GET", path, query={"help": "1"})
+    if not isinstance(response, dict):
         raise CommandError(f"No help found at {path}")
     if run.table:
-        return run.say(str(answer.get("help", "")))
-    description = answer.get("openapi") or answer
+        return run.say(str(response.get("help", "")))
+    description = response.get("openapi") or response
     if run.format == "json":
         return run.say(values.compact(description))
     return run.data(description)

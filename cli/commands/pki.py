@@ -1,4 +1,4 @@
-"""The command ``pki``: issues and reissues intermediates in one step, and shows which issuer has signed which."""
+"""``pki``: issue and reissue intermediate CAs in one step, and check which issuer signed which."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ _CRITERIA = {  # flags, with the fields of verify-sign that they require
 
 
 def issue(run: Invocation) -> int:
+    """Create an intermediate CA in a mount, signed by the parent issuer."""
     if len(run.args) < 3:
         raise CommandError(
             f"Not enough arguments (expected an issuer, a mount and at least one K=V, got {len(run.args)})", 1
@@ -37,14 +38,15 @@ def issue(run: Invocation) -> int:
 
 
 def reissue(run: Invocation) -> int:
+    """Create an intermediate CA with the settings of a template issuer, overridden by the K=V arguments."""
     if len(run.args) < 3:
         raise CommandError(f"Not enough arguments (expected two issuers and a mount, got {len(run.args)})", 1)
     parent, template, child, *rest = run.args
     with _failing(f"Error reading the template {template}"):
-        known = _of_certificate(_certificate(_issuer(run, template)))
+        template_options = _of_certificate(_certificate(_issuer(run, template)))
     if run.flags.text("type") != "internal":
-        del known["key_type"], known["key_bits"]  # the key exists already
-    return _make(run, parent, child, known | _options(rest))
+        del template_options["key_type"], template_options["key_bits"]  # the key exists already
+    return _make(run, parent, child, template_options | _options(rest))
 
 
 def _options(arguments: list[str]) -> dict[str, Any]:
@@ -60,59 +62,59 @@ def _make(run: Invocation, parent: str, child: str, options: dict[str, Any]) -> 
         raise CommandError(f"{parent} is no path of an issuer, such as /pki/issuer/default", 1)
     parent, child, client = clean(parent)[1:], clean(child)[1:], run.client
     with _failing(f"Error reading the issuer {parent}"):
-        above = _issuer(run, parent)
-    name, name_above = run.flags.text("issuer_name"), above.get("issuer_name") or ""
+        parent_issuer = _issuer(run, parent)
+    name, parent_name = run.flags.text("issuer_name"), parent_issuer.get("issuer_name") or ""
     with _failing(f"Error listing the issuers of {child}"):
-        known = _data(client.list(f"{child}/issuers")).get("key_info") or {}
-    taken = {each["issuer_name"] for each in known.values()}
-    if name and name in taken:
+        issuers = _data(client.list(f"{child}/issuers")).get("key_info") or {}
+    existing_names = {issuer["issuer_name"] for issuer in issuers.values()}
+    if name and name in existing_names:
         raise CommandError(f"{child} already has an issuer named {name}: choose another -issuer_name", 1)
     with _failing(f"Error generating a key and a request at {child}"):
-        made = _data(client.write(f"{child}/intermediate/generate/{run.flags.text('type')}", options))
+        generated = _data(client.write(f"{child}/intermediate/generate/{run.flags.text('type')}", options))
     with _failing(f"Error signing by {parent}"):
-        signed = _data(client.write(f"{parent}/sign-intermediate", options | {"csr": made.get("csr")}))
+        signed = _data(client.write(f"{parent}/sign-intermediate", options | {"csr": generated.get("csr")}))
     with _failing(f"Error importing the new certificate into {child}"):
-        new = _import(run, child, str(signed.get("certificate")), name)
+        issuer_id = _import(run, child, str(signed.get("certificate")), name)
     with _failing(f"Error importing the certificates of {parent} into {child}"):
-        chain = "\n".join(above.get("ca_chain") or [above["certificate"]])
-        _import(run, child, chain, "" if name_above in {name, *taken} else name_above)
+        chain = "\n".join(parent_issuer.get("ca_chain") or [parent_issuer["certificate"]])
+        _import(run, child, chain, "" if parent_name in {name, *existing_names} else parent_name)
     with _failing(f"Error reading the new issuer of {child}"):
-        found = client.read(f"{child}/issuer/{new}")
-    return run.secret(found or {})
+        response = client.read(f"{child}/issuer/{issuer_id}")
+    return run.secret(response or {})
 
 
 def _import(run: Invocation, mount: str, pem: str, name: str) -> str:
-    """Import certificates, and return the id of the first issuer. If it is new, it gets the name ``name``."""
-    answer = _data(run.client.write(f"{mount}/issuers/import/cert", {"pem_bundle": pem}))
-    imported = answer.get("imported_issuers") or []
+    """Import PEM certificates into ``mount``, and return the ID of the first issuer. If it is new, name it ``name``."""
+    result = _data(run.client.write(f"{mount}/issuers/import/cert", {"pem_bundle": pem}))
+    imported = result.get("imported_issuers") or []
     if imported and name:
         run.client.patch(f"{mount}/issuer/{imported[0]}", {"issuer_name": name})
-    return str((imported or answer.get("existing_issuers") or [""])[0])
+    return str((imported or result.get("existing_issuers") or [""])[0])
 
 
 def _of_certificate(certificate: x509.Certificate) -> dict[str, Any]:
-    """Return the request parameters for a new certificate like this one."""
+    """Return the request parameters that reproduce the subject, SANs, constraints and key type of a certificate."""
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec, rsa
     from cryptography.x509.oid import NameOID
 
     def subject(oid: x509.ObjectIdentifier) -> list[str]:
-        return [str(each.value) for each in certificate.subject.get_attributes_for_oid(oid)]
+        return [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(oid)]
 
     def names(kind: Any) -> str:
-        return ",".join(map(str, found.get_values_for_type(kind))) if found else ""
+        return ",".join(map(str, sans.get_values_for_type(kind))) if sans else ""
 
-    found = _extension(certificate, x509.SubjectAlternativeName)
-    basic = _extension(certificate, x509.BasicConstraints)
-    key, common = certificate.public_key(), "".join(subject(NameOID.COMMON_NAME)[:1])
+    sans = _extension(certificate, x509.SubjectAlternativeName)
+    basic_constraints = _extension(certificate, x509.BasicConstraints)
+    key, common_name = certificate.public_key(), "".join(subject(NameOID.COMMON_NAME)[:1])
     hosts = ",".join(filter(None, (names(x509.DNSName), names(x509.RFC822Name))))
-    life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     return {
-        "common_name": common,
+        "common_name": common_name,
         "alt_names": hosts,
         "ip_sans": names(x509.IPAddress),
         "uri_sans": names(x509.UniformResourceIdentifier),
-        "exclude_cn_from_sans": common not in hosts.split(","),
+        "exclude_cn_from_sans": common_name not in hosts.split(","),
         "ou": subject(NameOID.ORGANIZATIONAL_UNIT_NAME),
         "organization": subject(NameOID.ORGANIZATION_NAME),
         "country": subject(NameOID.COUNTRY_NAME),
@@ -122,12 +124,17 @@ def _of_certificate(certificate: x509.Certificate) -> dict[str, Any]:
         "postal_code": subject(NameOID.POSTAL_CODE),
         "serial_number": "".join(subject(NameOID.SERIAL_NUMBER)[:1]),
         **_limits(certificate),
-        "max_path_length": -1 if basic is None or basic.path_length is None else basic.path_length,
-        "ttl": int(life.total_seconds()),
-        "key_type": "rsa" if isinstance(key, rsa.RSAPublicKey) else "ec" if isinstance(key, ec.EllipticCurvePublicKey)
+        "max_path_length": -1
+        if basic_constraints is None or basic_constraints.path_length is None
+        else basic_constraints.path_length,
+        "ttl": int(lifetime.total_seconds()),
+        "key_type": "rsa"
+        if isinstance(key, rsa.RSAPublicKey)
+        else "ec"
+        if isinstance(key, ec.EllipticCurvePublicKey)
         else "ed25519",
         "key_bits": getattr(key, "key_size", 0),
-    }  # fmt: skip
+    }
 
 
 def _limits(certificate: x509.Certificate) -> dict[str, list[str]]:
@@ -138,44 +145,50 @@ def _limits(certificate: x509.Certificate) -> dict[str, list[str]]:
         "dns_domains": x509.DNSName, "ip_ranges": x509.IPAddress, "email_addresses": x509.RFC822Name,
         "uri_domains": x509.UniformResourceIdentifier,
     }  # fmt: skip
-    limits = _extension(certificate, x509.NameConstraints)
-    found = {
+    constraints = _extension(certificate, x509.NameConstraints)
+    params = {
         f"{side}_{name}": [
-            str(each.value) for each in getattr(limits, f"{side}_subtrees", ()) or () if type(each) is kind
+            str(subtree.value)
+            for subtree in getattr(constraints, f"{side}_subtrees", ()) or ()
+            if type(subtree) is kind
         ]
         for side in ("permitted", "excluded")
         for name, kind in kinds.items()
     }
-    return {name: values for name, values in found.items() if values}
+    return {name: values for name, values in params.items() if values}
 
 
 def verify_sign(run: Invocation) -> int:
+    """Print the checks that show whether the first issuer signed the second."""
     issuer, issued = run.args
     with _failing(f"Failed to read issuer {issuer}"):
-        above = _issuer(run, issuer)
+        parent_issuer = _issuer(run, issuer)
     with _failing(f"Failed to read issuer {issued}"):
-        found = _relation(above, _issuer(run, issued))
+        relation = _relation(parent_issuer, _issuer(run, issued))
     if not run.table:
-        return run.data(dict(sorted(found.items())))
+        return run.data(dict(sorted(relation.items())))
     run.say(f"issuer:{issuer}\nissued:{issued}\n")
-    return run.rows([(name, values.text(value)) for name, value in found.items()], ("field", "value")) or run.say("\n")
+    return run.rows([(name, values.text(value)) for name, value in relation.items()], ("field", "value")) or run.say(
+        "\n"
+    )
 
 
 def list_intermediates(run: Invocation) -> int:
+    """Print, for each candidate issuer, whether it matches the parent on all the criteria selected by flags."""
     if not run.args:
         raise CommandError("Not enough arguments (expected a possible issuer, got nothing)", 1)
     parent, *children = run.args
     with _failing(f"Failed to read issuer {parent}"):
-        above = _issuer(run, parent)
-    wanted = [field for flag, field in _CRITERIA.items() if run.flags.on(flag)]
-    found = {}
+        parent_issuer = _issuer(run, parent)
+    criteria = [field for flag, field in _CRITERIA.items() if run.flags.on(flag)]
+    matches = {}
     for path in _issuers(run, children):
         with _failing(f"Failed to read issuer {path}"):
-            relation = _relation(above, _issuer(run, path))
-        found[path] = all(relation[field] for field in wanted)
+            relation = _relation(parent_issuer, _issuer(run, path))
+        matches[path] = all(relation[field] for field in criteria)
     if not run.table:
-        return run.data(dict(sorted(found.items())))
-    rows = [(path, values.text(match)) for path, match in found.items()]
+        return run.data(dict(sorted(matches.items())))
+    rows = [(path, values.text(match)) for path, match in matches.items()]
     return run.rows(rows, ("intermediate", "match?")) or run.say("\n")
 
 
@@ -186,31 +199,33 @@ def _issuers(run: Invocation, paths: list[str]) -> Iterator[str]:
             mounts = run.client.entries("sys/mounts")
         paths = [path for path, mount in sorted(mounts.items()) if mount.get("type") == "pki"]
     for path in paths:
-        where = clean(path)[1:]
-        if _ISSUER.fullmatch(where.removesuffix("/json")):
-            yield where
+        normalized = clean(path)[1:]
+        if _ISSUER.fullmatch(normalized.removesuffix("/json")):
+            yield normalized
             continue
-        with _failing(f"Failed to list the issuers of {where}"):
-            data = _data(run.client.list(f"{where}/issuers"))
-        for id_ in data.get("keys") or ():
-            name = ((data.get("key_info") or {}).get(id_) or {}).get("issuer_name")
-            yield f"{where}/issuer/{name if name and run.flags.on('use_names') else id_}"
+        with _failing(f"Failed to list the issuers of {normalized}"):
+            data = _data(run.client.list(f"{normalized}/issuers"))
+        for issuer_id in data.get("keys") or ():
+            name = ((data.get("key_info") or {}).get(issuer_id) or {}).get("issuer_name")
+            yield f"{normalized}/issuer/{name if name and run.flags.on('use_names') else issuer_id}"
 
 
-def _relation(above: Mapping[str, Any], below: Mapping[str, Any]) -> dict[str, bool]:
-    """Compare two issuers, as read from their mounts, for signs that ``above`` has signed ``below``."""
+def _relation(parent_issuer: Mapping[str, Any], child_issuer: Mapping[str, Any]) -> dict[str, bool]:
+    """Check whether one issuer signed another, and return the result of each test, such as ``signature_match``."""
     from cryptography import x509
 
-    parent, child = _certificate(above), _certificate(below)
-    chain = [x509.load_pem_x509_certificate(each.encode()) for each in below.get("ca_chain") or ()]
-    identified, identifier = (
+    parent, child = _certificate(parent_issuer), _certificate(child_issuer)
+    chain = [x509.load_pem_x509_certificate(pem.encode()) for pem in child_issuer.get("ca_chain") or ()]
+    subject_key_id, authority_key_id = (
         _extension(parent, x509.SubjectKeyIdentifier),
         _extension(child, x509.AuthorityKeyIdentifier),
     )
     return {
         "signature_match": _signed(parent, child),
         "path_match": parent in chain,
-        "key_id_match": bool(identified and identifier and identified.digest == identifier.key_identifier),
+        "key_id_match": bool(
+            subject_key_id and authority_key_id and subject_key_id.digest == authority_key_id.key_identifier
+        ),
         "subject_match": parent.subject == child.issuer,
         "trust_match": _trusts(parent, child, chain),
     }
@@ -221,14 +236,15 @@ def _trusts(parent: x509.Certificate, child: x509.Certificate, chain: list[x509.
     for _ in range(len(chain) + 1):
         if parent == child or _signed(parent, child):
             return True
-        above = next((each for each in chain if each != child and _signed(each, child)), None)
-        if above is None:
+        signer = next((candidate for candidate in chain if candidate != child and _signed(candidate, child)), None)
+        if signer is None:
             return False
-        child = above
+        child = signer
     return False
 
 
 def _signed(parent: x509.Certificate, child: x509.Certificate) -> bool:
+    """Return whether ``child`` was directly issued and signed by ``parent``."""
     from cryptography.exceptions import InvalidSignature
 
     try:
@@ -249,7 +265,7 @@ def _extension(certificate: x509.Certificate, kind: Any) -> Any:
 
 
 def _issuer(run: Invocation, path: str) -> dict[str, Any]:
-    """Read an issuer from its mount. Raises ClientError."""
+    """Read an issuer from its mount. Raises ClientError if the request fails or the response has no certificate."""
     data = _data(run.client.read_strict(clean(path)[1:]))
     if not isinstance(data.get("certificate"), str):
         raise ClientError("this is no path of an issuer: there is no certificate")
@@ -270,12 +286,12 @@ def _data(secret: Mapping[str, Any] | None) -> dict[str, Any]:
 
 
 @contextmanager
-def _failing(what: str) -> Iterator[None]:
-    """Convert a failed request to the message ``what: reason`` and exit code 1, which is usual for these commands."""
+def _failing(prefix: str) -> Iterator[None]:
+    """Convert a ClientError raised in the block to a CommandError with exit code 1, as the pki commands use."""
     try:
         yield
     except ClientError as e:
-        raise CommandError(f"{what}: {e}", 1) from e
+        raise CommandError(f"{prefix}: {e}", 1) from e
 
 
 _NEW = (

@@ -30,7 +30,7 @@ _ACME_HEADERS = ("Replay-Nonce", "Link", "Location")
 
 
 class Finding(NamedTuple):
-    """A result of a check. ``endpoint``: the path that the message is about."""
+    """One result of a check. ``endpoint`` is the API path that the message refers to."""
 
     status: int
     endpoint: str
@@ -38,12 +38,13 @@ class Finding(NamedTuple):
 
     @property
     def described(self) -> dict[str, Any]:
+        """The finding as a dict for JSON or YAML output."""
         return {"status_code": self.status, "status": STATUS[self.status], "endpoint": self.endpoint,
                 "message": self.message}  # fmt: skip
 
 
 class Denied(Exception):
-    """The token may not read ``path``."""
+    """The token lacks permission to read ``path``."""
 
     def __init__(self, path: str) -> None:
         super().__init__(path)
@@ -51,7 +52,7 @@ class Denied(Exception):
 
 
 class Mount:
-    """The mount that is checked. Each path is read only once."""
+    """A reader for the PKI mount under test, which caches each response."""
 
     def __init__(self, run: Invocation, path: str) -> None:
         self.path = clean(path)[1:]
@@ -59,21 +60,24 @@ class Mount:
         self._known: dict[str, dict[str, Any] | Denied] = {}
 
     def read(self, path: str, *, keys: bool = False) -> dict[str, Any]:
-        """Return the data at ``path``, which is relative to the mount unless it begins with a slash. ``keys``: whether
-        to list the path. Raises Denied and ClientError."""
-        where = path[1:] if path.startswith("/") else f"{self.path}/{path}"
-        if where not in self._known:
+        """Return the data at ``path``, which is relative to the mount unless it starts with a slash.
+
+        With ``keys``, list the path instead of reading it. Raises ReadDenied for a 403, and ClientError for other
+        failures.
+        """
+        full_path = path[1:] if path.startswith("/") else f"{self.path}/{path}"
+        if full_path not in self._known:
             try:
-                secret = self._client.list(where) if keys else self._client.read(where)
-                self._known[where] = (secret or {}).get("data") or {}
+                secret = self._client.list(full_path) if keys else self._client.read(full_path)
+                self._known[full_path] = (secret or {}).get("data") or {}
             except APIError as e:
                 if e.status != 403:
                     raise
-                self._known[where] = Denied(f"/{where}")
-        found = self._known[where]
-        if isinstance(found, Denied):
-            raise found
-        return found
+                self._known[full_path] = Denied(f"/{full_path}")
+        cached = self._known[full_path]
+        if isinstance(cached, Denied):
+            raise cached
+        return cached
 
     def keys(self, path: str) -> list[str]:
         """List the names at ``path``."""
@@ -83,9 +87,9 @@ class Mount:
         """Yield the path and certificate of each issuer."""
         from cryptography import x509
 
-        for id_ in self.keys("issuers"):
-            text = self.read(f"issuer/{id_}/json").get("certificate") or ""
-            yield f"issuer/{id_}", x509.load_pem_x509_certificate(text.encode())
+        for issuer_id in self.keys("issuers"):
+            text = self.read(f"issuer/{issuer_id}/json").get("certificate") or ""
+            yield f"issuer/{issuer_id}", x509.load_pem_x509_certificate(text.encode())
 
     def roles(self) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the path and fields of each role."""
@@ -94,6 +98,7 @@ class Mount:
 
     @property
     def tune(self) -> dict[str, Any]:
+        """The mount's tuning configuration."""
         return self.read(self.tune_path)
 
     @property
@@ -114,21 +119,27 @@ def _is_root(certificate: x509.Certificate) -> bool:
 
 
 def ca_validity_period(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Report issuers that expire soon, with separate thresholds for roots and intermediates."""
     for path, certificate in mount.issuers():
-        ends = certificate.not_valid_after_utc
+        expires_at = certificate.not_valid_after_utc
         kind = "root" if _is_root(certificate) else "intermediate"
-        left = (ends - _now()).total_seconds()
+        remaining_seconds = (expires_at - _now()).total_seconds()
         for status in (CRITICAL, WARNING, INFORMATIONAL):
             limit = parse_duration(settings[f"{kind}_expiry_{STATUS[status]}"])
-            if left < limit:
-                yield Finding(status, path, f"The issuer ends on {ends:%Y-%m-%d}, in less than {limit / _DAY:.0f} "
-                              "days. Create its successor now, so that clients can learn to trust it.")  # fmt: skip
+            if remaining_seconds < limit:
+                yield Finding(
+                    status,
+                    path,
+                    f"The issuer ends on {expires_at:%Y-%m-%d}, in less than {limit / _DAY:.0f} "
+                    "days. Create its successor now, so that clients can learn to trust it.",
+                )
                 break
         else:
-            yield Finding(OK, path, f"The issuer is valid until {ends:%Y-%m-%d}.")
+            yield Finding(OK, path, f"The issuer is valid until {expires_at:%Y-%m-%d}.")
 
 
 def crl_validity_period(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Report CRLs and delta CRLs that have used up most of their validity period."""
     from cryptography import x509
 
     disabled = False
@@ -146,17 +157,18 @@ def crl_validity_period(mount: Mount, settings: Settings) -> Iterator[Finding]:
             if not text:
                 continue
             crl = x509.load_pem_x509_crl(text.encode())
-            begun, ends = crl.last_update_utc, crl.next_update_utc or _now()
-            used = (_now() - begun) / max(ends - begun, datetime.timedelta(seconds=1)) * 100
-            times = f"from {begun:%Y-%m-%d} to {ends:%Y-%m-%d}"
-            if used > float(settings[f"{limit}_expiry_pct_critical"]):
-                yield Finding(INFORMATIONAL if disabled else CRITICAL, path, f"The {name}, {times}, has ended or "
+            last_update, next_update = crl.last_update_utc, crl.next_update_utc or _now()
+            used_percent = (_now() - last_update) / max(next_update - last_update, datetime.timedelta(seconds=1)) * 100
+            period = f"from {last_update:%Y-%m-%d} to {next_update:%Y-%m-%d}"
+            if used_percent > float(settings[f"{limit}_expiry_pct_critical"]):
+                yield Finding(INFORMATIONAL if disabled else CRITICAL, path, f"The {name}, {period}, has ended or "
                               "ends soon. Rotate it, or set auto_rebuild in config/crl.")  # fmt: skip
             else:
-                yield Finding(OK, path, f"The {name} is valid {times}.")
+                yield Finding(OK, path, f"The {name} is valid {period}.")
 
 
 def hardware_backed_root(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Warn about root CAs whose key is not a managed key (HSM)."""
     for path, certificate in mount.issuers():
         if _is_root(certificate) and (key := mount.read(path).get("key_id")):
             if mount.read(f"key/{key}").get("managed_key_id"):
@@ -166,75 +178,85 @@ def hardware_backed_root(mount: Mount, settings: Settings) -> Iterator[Finding]:
 
 
 def root_issued_leaves(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Warn about root CAs that issued leaf certificates directly, judging by a sample of the stored certificates."""
     from cryptography import x509
 
     roots = [(path, certificate) for path, certificate in mount.issuers() if _is_root(certificate)]
-    found = dict.fromkeys((path for path, _ in roots), "")
+    leaf_serials = dict.fromkeys((path for path, _ in roots), "")
     for serial in mount.keys("certs")[: int(settings["certs_to_fetch"])]:
         text = mount.read(f"cert/{serial}").get("certificate") or ""
         certificate = x509.load_pem_x509_certificate(text.encode())
-        constraints = [each.value for each in certificate.extensions if isinstance(each.value, x509.BasicConstraints)]
-        if not any(each.ca for each in constraints):
-            found |= {path: serial for path, root in roots if root.subject == certificate.issuer}
-    for path, serial in found.items():
+        constraints = [
+            extension.value
+            for extension in certificate.extensions
+            if isinstance(extension.value, x509.BasicConstraints)
+        ]
+        if not any(constraint.ca for constraint in constraints):
+            leaf_serials |= {path: serial for path, root in roots if root.subject == certificate.issuer}
+    for path, serial in leaf_serials.items():
         if serial:
             yield Finding(WARNING, path, f"The root has signed certificates of servers or clients itself, such as "
                           f"{serial}. Use an intermediate for that, which is easier to replace.")  # fmt: skip
-    if not any(found.values()):
+    if not any(leaf_serials.values()):
         yield Finding(OK, "certs", "No root has signed certificates of servers or clients itself.")
 
 
 def role_allows_localhost(mount: Mount, settings: Settings) -> Iterator[Finding]:
-    fine = True
+    """Warn about roles that allow ``localhost`` although they restrict names."""
+    passed = True
     for path, role in mount.roles():
         if role.get("allow_localhost") and not role.get("allow_any_name"):
-            fine = False
+            passed = False
             yield Finding(WARNING, path, "The role allows the name localhost, which every machine has: set "
                           "allow_localhost=false.")  # fmt: skip
-    if fine and mount.keys("roles"):
+    if passed and mount.keys("roles"):
         yield Finding(OK, "roles", "No role allows the name localhost in addition to its own domains.")
 
 
 def role_allows_glob_wildcards(mount: Mount, settings: Settings) -> Iterator[Finding]:
-    fine = True
+    """Warn about roles that allow both wildcard certificates and glob patterns in their domains."""
+    passed = True
     for path, role in mount.roles():
-        globs = [each for each in role.get("allowed_domains") or () if "*" in each]
+        globs = [domain for domain in role.get("allowed_domains") or () if "*" in domain]
         if role.get("allow_wildcard_certificates") and role.get("allow_glob_domains") and globs:
-            fine = False
+            passed = False
             yield Finding(WARNING, path, f"The role allows names with a star, which {', '.join(globs)} matches in "
                           "several places: set allow_wildcard_certificates=false, or make two roles.")  # fmt: skip
-    if fine and mount.keys("roles"):
+    if passed and mount.keys("roles"):
         yield Finding(OK, "roles", "No role allows both patterns and names with a star.")
 
 
 def role_no_store_false(mount: Mount, settings: Settings) -> Iterator[Finding]:
-    fine = True
+    """Warn about roles that store every certificate, except those in ``allowed_roles``."""
+    passed = True
     for path, role in mount.roles():
         if not role.get("no_store") and path.removeprefix("roles/") not in settings["allowed_roles"]:
-            fine = False
+            passed = False
             yield Finding(WARNING, path, "Every certificate of the role is stored. With very many of them, use short "
                           "lifetimes and no_store=true, or tidy often.")  # fmt: skip
-    if fine and mount.keys("roles"):
+    if passed and mount.keys("roles"):
         yield Finding(OK, "roles", "No role stores certificates without need.")
 
 
 def audit_visibility(mount: Mount, settings: Settings) -> Iterator[Finding]:
-    fine = True
+    """Report non-secret PKI fields that audit devices HMAC."""
+    passed = True
     for option, names in (("request", _REQUEST_KEYS), ("response", _ANSWER_KEYS)):
         setting = f"audit_non_hmac_{option}_keys"
         for name in names:
             if name not in (mount.tune.get(setting) or ()) and name not in settings["ignored_parameters"]:
-                fine = False
+                passed = False
                 yield Finding(INFORMATIONAL, mount.tune_path, f"The audit log hides {name}, which is not secret: add "
                               f"it to {setting} of the mount.")  # fmt: skip
-    if fine:
+    if passed:
         yield Finding(OK, mount.tune_path, "The audit log shows the fields that are not secret.")
 
 
 def allow_if_modified_since(mount: Mount, settings: Settings) -> Iterator[Finding]:
-    asked = _lower(mount.tune.get("passthrough_request_headers"))
-    told = _lower(mount.tune.get("allowed_response_headers"))
-    if "if-modified-since" in asked and "last-modified" in told:
+    """Check that the mount passes through ``If-Modified-Since`` and returns ``Last-Modified``."""
+    request_headers = _lower(mount.tune.get("passthrough_request_headers"))
+    response_headers = _lower(mount.tune.get("allowed_response_headers"))
+    if "if-modified-since" in request_headers and "last-modified" in response_headers:
         yield Finding(OK, mount.tune_path, "Clients can ask for CAs and CRLs only if they have changed.")
     else:
         yield Finding(INFORMATIONAL, mount.tune_path, "Clients cannot ask for CAs and CRLs only if they have changed: "
@@ -242,24 +264,29 @@ def allow_if_modified_since(mount: Mount, settings: Settings) -> Iterator[Findin
 
 
 def enable_auto_tidy(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Check that auto-tidy is enabled, runs often enough, and does not pause for too long."""
     path = "config/auto-tidy"
     tidy = mount.read(path)
     if not tidy.get("enabled"):
         yield Finding(INFORMATIONAL, path, "Certificates that have ended are not removed: enable auto-tidy.")
         return
-    fine = True
-    for name, what in (("interval_duration", "Tidying is too rare"), ("pause_duration", "Tidying pauses for too long")):
+    passed = True
+    for name, problem in (
+        ("interval_duration", "Tidying is too rare"),
+        ("pause_duration", "Tidying pauses for too long"),
+    ):
         for status in (CRITICAL, WARNING):
             seconds = parse_duration(tidy.get(name) or 0)
             if seconds > parse_duration(settings[f"{name}_{STATUS[status]}"]):
-                fine = False
-                yield Finding(status, path, f"{what}: {name} is {format_duration(int(seconds))}.")
+                passed = False
+                yield Finding(status, path, f"{problem}: {name} is {format_duration(int(seconds))}.")
                 break
-    if fine:
+    if passed:
         yield Finding(OK, path, "Auto-tidy is enabled.")
 
 
 def tidy_last_run(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Report a mount that has not been tidied recently."""
     path = "tidy-status"
     finished = mount.read(path).get("time_finished") or mount.read(path).get("last_auto_tidy_finished")
     age = _now().timestamp() - parse_rfc3339(finished) if finished and not finished.startswith("0001") else None
@@ -274,6 +301,7 @@ def tidy_last_run(mount: Mount, settings: Settings) -> Iterator[Finding]:
 
 
 def too_many_certs(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Report a mount that stores more certificates than the thresholds allow."""
     count = len(mount.keys("certs"))
     for status in (CRITICAL, WARNING):
         if count >= int(settings[f"count_{STATUS[status]}"]):
@@ -283,6 +311,7 @@ def too_many_certs(mount: Mount, settings: Settings) -> Iterator[Finding]:
 
 
 def enable_acme_issuance(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Suggest ACME for mounts with an intermediate CA. If ACME is enabled, check that its URL uses HTTPS."""
     path = "config/acme"
     enabled = mount.read(path).get("enabled")
     if enabled:
@@ -298,11 +327,12 @@ def enable_acme_issuance(mount: Mount, settings: Settings) -> Iterator[Finding]:
 
 
 def allow_acme_headers(mount: Mount, settings: Settings) -> Iterator[Finding]:
+    """Check that the mount may return the response headers that ACME clients need."""
     if not mount.read("config/acme").get("enabled"):
         yield Finding(NOT_APPLICABLE, "config/acme", "ACME is not enabled.")
         return
-    told = _lower(mount.tune.get("allowed_response_headers"))
-    missing = [name for name in _ACME_HEADERS if name.lower() not in told]
+    response_headers = _lower(mount.tune.get("allowed_response_headers"))
+    missing = [name for name in _ACME_HEADERS if name.lower() not in response_headers]
     if not missing or "caveau_version" in mount.read("/sys/seal-status"):  # Caveau always sends them
         yield Finding(OK, mount.tune_path, "ACME clients get the headers that they need.")
     else:
@@ -315,6 +345,7 @@ def _lower(names: Any) -> set[str]:
 
 
 def unreadable(denied: Denied) -> Finding:
+    """Return the finding for a path that the token lacks permission to read."""
     return Finding(NO_PERMISSION, denied.path, "The token may not read this, which the check needs.")
 
 

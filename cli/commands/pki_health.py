@@ -1,4 +1,4 @@
-"""The command ``pki health-check``: finds problems and possible improvements of a pki mount."""
+"""``pki health-check``: find problems and possible improvements in a PKI mount."""
 
 from __future__ import annotations
 
@@ -32,8 +32,15 @@ _INDICATORS = {"default": INFORMATIONAL, "informational": INFORMATIONAL, "warnin
 
 
 def health_check(run: Invocation) -> int:
+    """Run the enabled checks on a PKI mount and print the findings.
+
+    The exit code is the worst status, or 0 if that is below the level in ``-return-indicator``.
+    """
     if run.flags.on("list"):
-        defaults = {check.__name__: known for check, known in sorted(CHECKS.items(), key=lambda each: each[0].__name__)}
+        defaults = {
+            check.__name__: check_defaults
+            for check, check_defaults in sorted(CHECKS.items(), key=lambda item: item[0].__name__)
+        }
         if not run.table:
             return run.data(defaults)
         return run.say("Default health check config:") or run.say(json.dumps(defaults, indent=2, sort_keys=True))
@@ -45,21 +52,24 @@ def health_check(run: Invocation) -> int:
     mount = Mount(run, run.args[0])
     if not _is_pki(run, mount):
         raise CommandError(f"{mount.path} is no pki mount", 1)
-    found: dict[str, list[Finding]] = {}
+    results: dict[str, list[Finding]] = {}
     for check in CHECKS:
-        known = settings[check.__name__]
-        if known.get("enabled", not run.flags.on("default-disabled")):
-            found[check.__name__] = _findings(check, mount, known)
+        check_settings = settings[check.__name__]
+        if check_settings.get("enabled", not run.flags.on("default-disabled")):
+            results[check.__name__] = _findings(check, mount, check_settings)
             if run.table:
-                _print(run, check.__name__, found[check.__name__])
+                _print(run, check.__name__, results[check.__name__])
     if not run.table:
-        run.data({name: [each.described for each in findings] for name, findings in sorted(found.items())})
-    worst = max((each.status for findings in found.values() for each in findings), default=OK)
+        run.data({name: [finding.described for finding in findings] for name, findings in sorted(results.items())})
+    worst = max((finding.status for findings in results.values() for finding in findings), default=OK)
     return worst if worst >= _INDICATORS[indicator] else 0
 
 
 def _is_pki(run: Invocation, mount: Mount) -> bool:
-    """Read a path that every pki mount has and everybody may read. Without an issuer, the answer is an error."""
+    """Return whether the mount appears to be a PKI engine, by reading its unauthenticated ``cert/ca`` path.
+
+    An API error counts as yes, because a PKI mount without an issuer returns one.
+    """
     try:
         return bool((run.client.read(f"{mount.path}/cert/ca") or {}).get("data"))
     except APIError:
@@ -69,42 +79,45 @@ def _is_pki(run: Invocation, mount: Mount) -> bool:
 
 
 def _findings(check: Check, mount: Mount, settings: Settings) -> list[Finding]:
-    found = []
+    """Run one check, and return its findings with absolute paths. Errors are returned as findings too."""
+    findings = []
     try:
-        for each in check(mount, settings):
-            path = each.endpoint if each.endpoint.startswith("/") else f"/{mount.path}/{each.endpoint}"
-            found.append(each._replace(endpoint=path))
+        for finding in check(mount, settings):
+            path = finding.endpoint if finding.endpoint.startswith("/") else f"/{mount.path}/{finding.endpoint}"
+            findings.append(finding._replace(endpoint=path))
     except Denied as denied:
-        found.append(unreadable(denied))
+        findings.append(unreadable(denied))
     except APIError as e:
         status = INVALID_VERSION if e.status in (404, 405) else CRITICAL
-        found.append(Finding(status, f"/{mount.path}", f"The server did not answer: {e}"))
+        findings.append(Finding(status, f"/{mount.path}", f"The server did not answer: {e}"))
     except (ClientError, ValueError) as e:
-        found.append(Finding(CRITICAL, f"/{mount.path}", f"What the server says cannot be read: {e}"))
-    return found
+        findings.append(Finding(CRITICAL, f"/{mount.path}", f"What the server says cannot be read: {e}"))
+    return findings
 
 
 def _print(run: Invocation, name: str, findings: list[Finding]) -> None:
     run.say(f"{name}\n{'-' * len(name)}")
-    run.rows([(STATUS[each.status], each.endpoint, each.message) for each in findings], Finding._fields)
+    run.rows([(STATUS[finding.status], finding.endpoint, finding.message) for finding in findings], Finding._fields)
     run.say("\n")
 
 
 def _settings(run: Invocation) -> dict[str, dict[str, Any]]:
-    """Return the settings of every check: those in the file of -health-config, and defaults for the others."""
-    given: Any = {}
+    """Return the settings of every check: its defaults, overridden by the ``-health-config`` file."""
+    overrides: Any = {}
     if path := run.flags.text("health-config"):
         try:
-            given = json.loads(files.text(path))
+            overrides = json.loads(files.text(path))
         except ValueError as e:
             raise CommandError(f"-health-config: {path} is not JSON: {e}", 1) from e
-    known = {check.__name__: defaults for check, defaults in CHECKS.items()}
-    if not isinstance(given, dict) or not all(isinstance(each, dict) for each in given.values()):
+    all_defaults = {check.__name__: defaults for check, defaults in CHECKS.items()}
+    if not isinstance(overrides, dict) or not all(isinstance(value, dict) for value in overrides.values()):
         raise CommandError("-health-config: expected an object with an object for each check", 1)
-    for name, changes in given.items():
-        if unknown := (set() if name in known else {name}) or changes.keys() - known[name].keys() - {"enabled"}:
+    for name, changes in overrides.items():
+        if unknown := (set() if name in all_defaults else {name}) or changes.keys() - all_defaults[name].keys() - {
+            "enabled"
+        }:
             raise CommandError(f"-health-config: there is no {min(unknown)}; -list shows all checks and settings", 1)
-    return {name: defaults | given.get(name, {}) for name, defaults in known.items()}
+    return {name: defaults | overrides.get(name, {}) for name, defaults in all_defaults.items()}
 
 
 HEALTH_CHECK = Command(

@@ -11,7 +11,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 TYPES = ("auth", "database", "secret")
-_NUMBERS = {"": 0, "auth": 1, "database": 2, "secret": 3}  # types as the API's original client sends them
+_NUMBERS = {"": 0, "auth": 1, "database": 2, "secret": 3}  # plugin types as Vault's Go client encodes them
 _CATALOG = "sys/plugins/catalog"
 _STATUS = ("timestamp", "success", "message")
 _DETAILS = ("type", "name", "version", "builtin", "deprecation_status")
@@ -22,19 +22,19 @@ def list_(run: Invocation) -> int:
     if kind and kind not in TYPES:
         raise CommandError(f'Error parsing type: "{kind}" is not a supported plugin type')
     with run.failing("Error listing available plugins"):
-        found = run.client.answer("GET", _CATALOG)
+        catalog = run.client.answer("GET", _CATALOG)
     types = (kind,) if kind else TYPES
-    details = [each for each in found.get("detailed") or () if each.get("type") in types]
+    details = [plugin for plugin in catalog.get("detailed") or () if plugin.get("type") in types]
     if not run.table:
-        shown = {key: found[key] for key in types if found.get(key)}
-        shown["details"] = [{key: each[key] for key in _DETAILS if key in each} for each in details]
-        return run.data(dict(sorted(shown.items())))
+        output = {key: catalog[key] for key in types if catalog.get(key)}
+        output["details"] = [{key: plugin[key] for key in _DETAILS if key in plugin} for plugin in details]
+        return run.data(dict(sorted(output.items())))
     columns = {"Name": "name", "Type": "type", "Version": "version"}
     if run.flags.on("detailed"):
         columns["Deprecation Status"] = "deprecation_status"
     elif kind:
         del columns["Type"]
-    return run.rows([[str(each.get(key) or "") for key in columns.values()] for each in details], list(columns))
+    return run.rows([[str(plugin.get(key) or "") for key in columns.values()] for plugin in details], list(columns))
 
 
 def info(run: Invocation) -> int:
@@ -45,10 +45,10 @@ def info(run: Invocation) -> int:
     data = (secret or {}).get("data")
     if not data:
         raise CommandError(f'No value found for plugin "{name}"')
-    shown = {key: data[key] for key in sorted(data) if key not in ("declarative", "oci")}
+    output = {key: data[key] for key in sorted(data) if key not in ("declarative", "oci")}
     if field := run.flags.text("field"):
-        return run.field(shown.get(field), field, "map")
-    return run.rows(envelope.data_rows(shown | {"args": shown.get("args") or []})) if run.table else run.data(shown)
+        return run.field(output.get(field), field, "map")
+    return run.rows(envelope.data_rows(output | {"args": output.get("args") or []})) if run.table else run.data(output)
 
 
 def register(run: Invocation) -> int:
@@ -78,6 +78,7 @@ def deregister(run: Invocation) -> int:
 
 
 def reload(run: Invocation) -> int:
+    """Reload a plugin or the given mounts, on all nodes if ``-scope=global`` is set."""
     name, mounts, scope = run.flags.text("plugin"), run.flags.texts("mounts"), run.flags.text("scope")
     kind = run.flags.text("type").strip()
     if not name and not mounts:
@@ -92,24 +93,26 @@ def reload(run: Invocation) -> int:
     if kind:
         path, body = f"{kind}/{name}", {"scope": scope} if scope else {}
     with run.failing("Error reloading plugin/mounts"):
-        answer = run.client.write(f"sys/plugins/reload/{path}", body)
-    what = f"plugin: {name}" if name else f"mounts: [{' '.join(mounts)}]"
+        response = run.client.write(f"sys/plugins/reload/{path}", body)
+    subject = f"plugin: {name}" if name else f"mounts: [{' '.join(mounts)}]"
     if scope:
-        return run.say(f"Success! Reloading {what}, reload_id: {((answer or {}).get('data') or {}).get('reload_id')}")
-    return run.say(f"Success! Reloaded {what}")
+        return run.say(
+            f"Success! Reloading {subject}, reload_id: {((response or {}).get('data') or {}).get('reload_id')}"
+        )
+    return run.say(f"Success! Reloaded {subject}")
 
 
 def reload_status(run: Invocation) -> int:
-    id_ = run.args[0].strip()
+    reload_id = run.args[0].strip()
     with run.failing("Error retrieving plugin reload status"):
-        found = run.client.answer("GET", "sys/plugins/reload/backend/status", query={"reload_id": id_})
-    nodes = found.get("results") or {}
-    rows = [[node, *(values.text(each.get(key)) for key in _STATUS)] for node, each in sorted(nodes.items())]
+        status = run.client.answer("GET", "sys/plugins/reload/backend/status", query={"reload_id": reload_id})
+    nodes = status.get("results") or {}
+    rows = [[node, *(values.text(result.get(key)) for key in _STATUS)] for node, result in sorted(nodes.items())]
     return run.rows(rows, ("Node", "Time", "Success", "Message"))
 
 
 def _place(run: Invocation) -> tuple[str, str]:
-    """The path and the name of the plugin that the arguments name: TYPE NAME, or NAME alone."""
+    """Return the catalog path and the name of the plugin in the arguments, which are ``TYPE NAME`` or ``NAME``."""
     *kinds, name = (argument.strip() for argument in run.args)
     for kind in kinds:
         if kind not in TYPES:

@@ -11,7 +11,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 _CATALOG = "sys/plugins/runtimes/catalog"
-_NUMBERS = {"container": 1}  # types as the API's original client sends them
+_NUMBERS = {"container": 1}  # runtime types as Vault's Go client encodes them
 _COLUMNS = {
     "name": "Name", "type": "Type", "oci_runtime": "OCI Runtime", "cgroup_parent": "Parent Cgroup",
     "cpu_nanos": "CPU Nanos", "memory_bytes": "Memory Bytes",
@@ -21,20 +21,22 @@ _COLUMNS = {
 def list_(run: Invocation) -> int:
     kind = _kind(run, required=False)
     with run.failing("Error listing available plugin runtimes"):
-        found = run.client.answer("GET", _CATALOG).get("runtimes") or []
-    shown = [each for each in found if kind in ("", each.get("type"))]
+        runtimes = run.client.answer("GET", _CATALOG).get("runtimes") or []
+    matching = [runtime for runtime in runtimes if kind in ("", runtime.get("type"))]
     if not run.table:
-        return run.data(shown)
-    return run.rows([[values.text(each.get(key)) for key in _COLUMNS] for each in shown], list(_COLUMNS.values()))
+        return run.data(matching)
+    return run.rows(
+        [[values.text(runtime.get(key)) for key in _COLUMNS] for runtime in matching], list(_COLUMNS.values())
+    )
 
 
 def info(run: Invocation) -> int:
     path, name = _place(run)
     with run.failing(f"Error reading plugin runtime named {name}"):
-        found = run.client.answer("GET", path)
+        runtime = run.client.answer("GET", path)
     if field := run.flags.text("field"):
-        return run.field(found.get(field), field, "plugin runtime")
-    return run.rows(envelope.data_rows(found)) if run.table else run.data(dict(sorted(found.items())))
+        return run.field(runtime.get(field), field, "plugin runtime")
+    return run.rows(envelope.data_rows(runtime)) if run.table else run.data(dict(sorted(runtime.items())))
 
 
 def register(run: Invocation) -> int:
@@ -58,6 +60,7 @@ def deregister(run: Invocation) -> int:
 
 
 def _kind(run: Invocation, *, required: bool = True) -> str:
+    """Return the ``-type`` flag. Raises CommandError if it is unsupported, or is missing although ``required``."""
     kind = run.flags.text("type").strip()
     if not kind and required:
         raise CommandError("-type is required: use -type=container", 1)
@@ -67,7 +70,7 @@ def _kind(run: Invocation, *, required: bool = True) -> str:
 
 
 def _place(run: Invocation) -> tuple[str, str]:
-    """The path and the name of a runtime."""
+    """Return the catalog path and the name of the runtime in the first argument."""
     name = run.args[0].strip()
     return f"{_CATALOG}/{_kind(run)}/{name}", name
 

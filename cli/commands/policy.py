@@ -50,6 +50,9 @@ def delete(run: Invocation) -> int:
 
 
 def format_(run: Invocation) -> int:
+    """Validate an HCL policy file and format it in place. Raises CommandError if formatting would change its
+    meaning.
+    """
     from ...framework import hcl
     from ...framework.errors import InvalidRequest
     from ...server.policy import parse_policy
@@ -65,20 +68,21 @@ def format_(run: Invocation) -> int:
         raise CommandError(f"{path} is JSON, but only HCL can be formatted", 1)
     try:
         parse_policy("", source)
-        tidy = formatted(source)
-        if not same(source, tidy):
+        formatted_source = formatted(source)
+        if not same(source, formatted_source):
             raise CommandError(f"{path} was not changed: formatting would change its meaning", 1)
     except (InvalidRequest, hcl.HclError) as e:
         raise CommandError(str(e), 1) from e
     try:
         with outputs.writing(path) as file:
-            file.write(tidy.encode())
+            file.write(formatted_source.encode())
     except OSError as e:
         raise CommandError(f"Error writing result: open {path}: {(e.strerror or str(e)).lower()}", 1) from e
     return 0 if path == "-" else run.say(f"Success! Formatted policy: {path}")
 
 
 def test(run: Invocation) -> int:
+    """Run the policy tests in a configuration directory, without a server."""
     from ...server.apply.entry import FolderError
     from ...server.apply.permissions import check_files
 

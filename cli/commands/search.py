@@ -9,6 +9,7 @@ from ..invocation import Invocation
 
 
 def search(run: Invocation) -> int:
+    """Search for KV secrets by path and metadata with ``sys/search``, and print the matches."""
     flags = run.flags
     query = {"query": " ".join(run.args), "folder": flags.text("folder"), "limit": str(flags.number("limit"))}
     if flags.given("expires-within"):
@@ -18,18 +19,19 @@ def search(run: Invocation) -> int:
     if flags.on("invalid-names"):
         query["invalid_names"] = "true"
     with run.failing("Error searching"):
-        answer = run.client.read("sys/search", query)
-    found = (answer or {}).get("data") or {}
-    run.warnings(answer)
+        response = run.client.read("sys/search", query)
+    result = (response or {}).get("data") or {}
+    run.warnings(response)
     if not run.table:
-        return run.data(found["key_info"])
-    if not found["keys"]:
+        return run.data(result["key_info"])
+    if not result["keys"]:
         return run.say("No secret found")
-    parts = {"custom_metadata": "Custom metadata"} | ({"data": "Data"} if "data" in query else {})
+    columns = {"custom_metadata": "Custom metadata"} | ({"data": "Data"} if "data" in query else {})
     rows = [
-        (_printable(path), *(_line(shown.get(part)) for part in parts)) for path, shown in found["key_info"].items()
+        (_printable(path), *(_line(info.get(column)) for column in columns))
+        for path, info in result["key_info"].items()
     ]
-    return run.rows(rows, ("Path", *parts.values()))
+    return run.rows(rows, ("Path", *columns.values()))
 
 
 def _printable(path: str) -> str:

@@ -1,4 +1,4 @@
-"""``ssh``: log in to a machine with a certificate or a one-time password of an ssh engine."""
+"""``ssh``: connect to a host with a certificate or a one-time password from the SSH secrets engine."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ _EXTENSIONS = (
 
 
 def ssh(run: Invocation) -> int:
+    """Get SSH credentials in the selected ``-mode``, run ssh with them, and return its exit code."""
     user, _, host = run.args[0].rpartition("@")
     user = user or getpass.getuser()
     if not run.flags.text("role"):
@@ -40,38 +41,43 @@ def ssh(run: Invocation) -> int:
 
 
 def _with_certificate(run: Invocation, user: str) -> int:
+    """Have the user's public key signed, and run ssh with the certificate. ``-no-exec`` only prints it."""
     public, private = _key_files(run)
     principals = run.flags.text("valid-principals") or user
-    wanted = {"public_key": files.text(str(public)), "valid_principals": principals, "cert_type": "user"}
+    body = {"public_key": files.text(str(public)), "valid_principals": principals, "cert_type": "user"}
     with run.failing(f"failed to sign public key {public}"):
-        secret = _signed(run, wanted) or {}
+        secret = _signed(run, body) or {}
     if run.flags.on("no-exec"):
         return run.secret(secret, run.flags.text("field"))
-    with tempfile.TemporaryDirectory() as folder:
-        certificate = Path(folder, "certificate.pub")
+    with tempfile.TemporaryDirectory() as directory:
+        certificate = Path(directory, "certificate.pub")
         certificate.write_text(_value(secret, "signed_key"))
         options = ["-i", str(private), "-o", f"CertificateFile={certificate}"]
         if mount := run.flags.text("host-key-mount-point").strip("/"):
             with run.failing("failed to get host signing key"):
                 key = run.client.request("GET", f"{mount}/public_key").body.decode()
-            known_hosts = Path(folder, "known_hosts")
+            known_hosts = Path(directory, "known_hosts")
             known_hosts.write_text(f"@cert-authority {run.flags.text('host-key-hostnames')} {key}")
             return _connect(run, [*options, *_checking("yes", str(known_hosts))])
         return _connect(run, [*options, *_as_asked(run)])
 
 
-def _signed(run: Invocation, wanted: dict[str, str]) -> Secret | None:
-    """Ask for all extensions, as Vault's command does. A role that does not allow them all has its own defaults."""
+def _signed(run: Invocation, body: dict[str, str]) -> Secret | None:
+    """Request an SSH certificate with all the usual extensions, as the Vault CLI does.
+
+    If the role rejects them, retry without extensions so that its defaults apply.
+    """
     path = f"{_mount(run)}/sign/{run.flags.text('role')}"
     try:
-        return run.client.write(path, wanted | {"extensions": dict.fromkeys(_EXTENSIONS, "")})
+        return run.client.write(path, body | {"extensions": dict.fromkeys(_EXTENSIONS, "")})
     except APIError as e:
         if "extensions" not in str(e):
             raise
-        return run.client.write(path, wanted)
+        return run.client.write(path, body)
 
 
 def _with_password(run: Invocation, user: str, host: str) -> int:
+    """Generate a one-time password for the host, and run ssh with it, through sshpass if that is installed."""
     try:
         address = socket.getaddrinfo(host, None)[0][4][0]
     except OSError as e:
@@ -91,32 +97,36 @@ def _with_password(run: Invocation, user: str, host: str) -> int:
 
 
 def _connect(
-    run: Invocation, options: list[str], before: list[str] | None = None, more: dict[str, str] | None = None
+    run: Invocation, options: list[str], wrapper: list[str] | None = None, extra_env: dict[str, str] | None = None
 ) -> int:
-    """Run SSH, and return its exit code."""
-    command = [*(before or []), run.flags.text("ssh-executable"), *options, *run.args]
+    """Run ssh, prefixed by the ``wrapper`` command if there is one, and return its exit code."""
+    command = [*(wrapper or []), run.flags.text("ssh-executable"), *options, *run.args]
     try:
-        return subprocess.run(command, env=os.environ | (more or {}), check=False).returncode  # noqa: S603
+        return subprocess.run(command, env=os.environ | (extra_env or {}), check=False).returncode  # noqa: S603
     except OSError as e:
         raise CommandError(f"failed to run ssh command: {command[0]}: {e.strerror}") from e
 
 
 def _as_asked(run: Invocation) -> list[str]:
+    """Return the ssh options for host key checking that the flags specify."""
     return _checking(run.flags.text("strict-host-key-checking"), run.flags.text("user-known-hosts-file"))
 
 
 def _checking(strict: str, known_hosts: str) -> list[str]:
-    """The options that say how SSH checks the key of the host."""
+    """Return the ssh options that set StrictHostKeyChecking and, if given, UserKnownHostsFile."""
     file = ["-o", f"UserKnownHostsFile={known_hosts}"] if known_hosts else []
     return ["-o", f"StrictHostKeyChecking={strict}", *file]
 
 
 def _key_files(run: Invocation) -> tuple[Path, Path]:
-    """The files with the user's public and private key. One of them leads to the other."""
-    public, private = (run.flags.text(f"{each}-key-path") for each in ("public", "private"))
+    """Return the paths of the user's public and private key.
+
+    If only one is given, the other is derived from it. If neither is, a key in ``~/.ssh`` is used.
+    """
+    public, private = (run.flags.text(f"{kind}-key-path") for kind in ("public", "private"))
     if not public and not private:
-        folder = Path.home() / ".ssh"
-        private = next((str(folder / name) for name in _KEYS if (folder / f"{name}.pub").exists()), "")
+        ssh_directory = Path.home() / ".ssh"
+        private = next((str(ssh_directory / name) for name in _KEYS if (ssh_directory / f"{name}.pub").exists()), "")
         if not private:
             raise CommandError("Could not find an SSH public key. Specify with -public-key-path.", 1)
     return Path(public or f"{private}.pub"), Path(private or public.removesuffix(".pub"))
@@ -127,6 +137,7 @@ def _mount(run: Invocation) -> str:
 
 
 def _value(secret: Secret, name: str) -> str:
+    """Return a field of the response data as a string. Raises CommandError if it is missing."""
     data: dict[str, Any] = secret.get("data") or {}
     if name not in data:
         raise CommandError(f"the server's answer has no {name}")

@@ -11,7 +11,7 @@ from ..command import Arity, Command
 from ..errors import CommandError
 from ..invocation import Invocation
 
-# The original's order. Optional keys are omitted if the server omits them.
+# The Vault CLI's key order. Optional keys are omitted if the server omits them.
 _SEAL_KEYS = ("type", "initialized", "sealed", "t", "n", "progress", "nonce", "version")
 _OPTIONAL_KEYS = ("commit_date", "migration", "cluster_name", "cluster_id", "recovery_seal", "storage_type",
                   "build_date", "removed_from_cluster", "caveau_version")  # fmt: skip
@@ -21,6 +21,7 @@ _LEADER_KEYS = ("is_self", "active_time", "leader_address", "leader_cluster_addr
 
 
 def status(run: Invocation) -> int:
+    """Print the server's seal and HA status. The exit code is 0 if it is unsealed, 2 if sealed, and 1 on error."""
     try:
         with run.failing("Error checking seal status"):
             seal = run.client.answer("GET", "sys/seal-status")
@@ -47,26 +48,27 @@ def status(run: Invocation) -> int:
 
 def show_seal_status(run: Invocation, seal: dict[str, Any], leader: dict[str, Any], field: str = "") -> int:
     """Print ``sys/seal-status``, combined with ``sys/leader``."""
-    shown = {key: seal.get(key) for key in _SEAL_KEYS}
-    shown |= {key: seal[key] for key in _OPTIONAL_KEYS if key in seal}
-    shown.setdefault("build_date", "")
-    shown["ha_enabled"] = _is_cluster(seal, leader)
-    shown |= {key: leader[key] for key in _LEADER_KEYS if leader.get(key)}
-    if not shown["ha_enabled"]:
-        shown = {key: value for key, value in shown.items() if key not in ("is_self", "active_time")}
+    output = {key: seal.get(key) for key in _SEAL_KEYS}
+    output |= {key: seal[key] for key in _OPTIONAL_KEYS if key in seal}
+    output.setdefault("build_date", "")
+    output["ha_enabled"] = _is_cluster(seal, leader)
+    output |= {key: leader[key] for key in _LEADER_KEYS if leader.get(key)}
+    if not output["ha_enabled"]:
+        output = {key: value for key, value in output.items() if key not in ("is_self", "active_time")}
     if field:
-        return run.field(shown.get(field), field, "seal status")
+        return run.field(output.get(field), field, "seal status")
     if not run.table:
-        return run.data(shown)
+        return run.data(output)
     return run.rows(_rows(seal, leader))
 
 
 def _is_cluster(seal: dict[str, Any], leader: dict[str, Any]) -> bool:
-    """A sealed server does not report this, so its storage type decides."""
+    """Return whether HA is enabled. A sealed server does not report this, so Raft storage is taken to imply it."""
     return bool(leader.get("ha_enabled") or (seal.get("sealed") and seal.get("storage_type") == "raft"))
 
 
 def _rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str, str]]:
+    """Build the rows of the status table from the ``sys/seal-status`` and ``sys/leader`` responses."""
     recovery = seal.get("recovery_seal")
     sealed = bool(seal.get("sealed"))
     rows: list[tuple[str, Any]] = [("Seal Type", seal.get("type", ""))]
@@ -107,6 +109,7 @@ def _rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str, str]]
 
 
 def _ha_rows(leader: dict[str, Any]) -> list[tuple[str, Any]]:
+    """Build the table rows for the node's HA mode (active or standby)."""
     rows: list[tuple[str, Any]] = [("HA Cluster", leader.get("leader_cluster_address") or "n/a")]
     if leader.get("is_self"):
         rows.append(("HA Mode", "active"))
@@ -127,17 +130,23 @@ def version_history(run: Invocation) -> int:
         return run.secret(secret)
     run.warnings(secret)
     data = secret.get("data") or {}
-    found, known = data.get("key_info") or {}, data.get("keys") or []
-    dates = "commit_date" if any("commit_date" in info for info in found.values()) else "build_date"
-    header = ["Version", "Installation Time", "Commit Date" if dates == "commit_date" else "Build Date"]
+    key_info, versions = data.get("key_info") or {}, data.get("keys") or []
+    date_field = "commit_date" if any("commit_date" in info for info in key_info.values()) else "build_date"
+    header = ["Version", "Installation Time", "Commit Date" if date_field == "commit_date" else "Build Date"]
     rows = [header, ["-" * len(word) for word in header]]
-    for version in known:
-        info = found.get(version) or {}
-        rows.append([version, *(values.text(info.get(key) or "n/a") for key in ("timestamp_installed", dates))])
+    for version in versions:
+        info = key_info.get(version) or {}
+        rows.append([version, *(values.text(info.get(key) or "n/a") for key in ("timestamp_installed", date_field))])
     text = values.columns(rows, gap="  ")
-    own = [info["caveau_versions"] for info in found.values() if isinstance(info.get("caveau_versions"), dict)]
-    if own:
-        builds = [(build, values.text(at)) for each in own for build, at in each.items()]
+    caveau_versions = [
+        info["caveau_versions"] for info in key_info.values() if isinstance(info.get("caveau_versions"), dict)
+    ]
+    if caveau_versions:
+        builds = [
+            (build, values.text(installed_at))
+            for installed in caveau_versions
+            for build, installed_at in installed.items()
+        ]
         text += "\n\n" + values.table(("Caveau Version", "Installation Time"), builds)
     return run.say(text)
 

@@ -71,25 +71,25 @@ def renew(run: Invocation) -> int:
         else:
             secret = run.client.write("auth/token/renew-self", body)
         if run.flags.on("fail-if-not-fulfilled"):
-            opened(secret)  # a wrapped answer does not say what was granted
+            opened(secret)  # raises if the response is wrapped, because the granted TTL is then unknown
             _check_fulfilled(secret or {}, increment)
     return run.secret(secret or {})
 
 
 def _check_fulfilled(renewed: Secret, increment: int) -> None:
-    """Raises CommandError if the server has granted less than ``increment``, in seconds."""
+    """Raise CommandError if the renewal granted less than ``increment`` seconds."""
     granted = (renewed.get("auth") or {}).get("lease_duration") or 0
     if granted < increment:
-        asked, given = durations.human(increment), durations.human(granted)
-        raise CommandError(f"The token was renewed, but only for {given} instead of {asked}", 1)
+        requested_text, granted_text = durations.human(increment), durations.human(granted)
+        raise CommandError(f"The token was renewed, but only for {granted_text} instead of {requested_text}", 1)
 
 
 def revoke(run: Invocation) -> int:
-    mode, own, accessor = run.flags.text("mode"), run.flags.on("self"), run.flags.on("accessor")
-    _check_revoke(run, mode, own, accessor)
+    mode, revoke_self, accessor = run.flags.text("mode"), run.flags.on("self"), run.flags.on("accessor")
+    _check_revoke(run, mode, revoke_self, accessor)
     token = run.args[0].strip() if run.args else ""
     with run.failing("Error revoking token"):
-        if own:
+        if revoke_self:
             run.client.write("auth/token/revoke-self")
         elif accessor:
             run.client.write("auth/token/revoke-accessor", {"accessor": token}, "POST")
@@ -102,18 +102,19 @@ def revoke(run: Invocation) -> int:
     return run.say("Success! Revoked token (if it existed)")
 
 
-def _check_revoke(run: Invocation, mode: str, own: bool, accessor: bool) -> None:
-    given = len(run.args)
+def _check_revoke(run: Invocation, mode: str, revoke_self: bool, accessor: bool) -> None:
+    """Raise CommandError if the arguments and flags of ``token revoke`` are invalid or conflict."""
+    count = len(run.args)
     problem = ""
-    if not own and given == 0:
+    if not revoke_self and count == 0:
         problem = "Not enough arguments (expected 1 or -self, got 0)"
-    elif not own and given > 1:
-        problem = f"Too many arguments (expected 1 or -self, got {given})"
-    elif own and given:
-        problem = f"Too many arguments with -self (expected 0, got {given})"
-    elif own and accessor:
+    elif not revoke_self and count > 1:
+        problem = f"Too many arguments (expected 1 or -self, got {count})"
+    elif revoke_self and count:
+        problem = f"Too many arguments with -self (expected 0, got {count})"
+    elif revoke_self and accessor:
         problem = "Cannot use -self with -accessor!"
-    elif own and mode:
+    elif revoke_self and mode:
         problem = "Cannot use -self with -mode!"
     elif accessor and mode in ("orphan", "path"):
         problem = f"Cannot use -accessor with -mode={mode}!"
@@ -124,6 +125,7 @@ def _check_revoke(run: Invocation, mode: str, own: bool, accessor: bool) -> None
 
 
 def capabilities(run: Invocation) -> int:
+    """Print the capabilities on a path of the current token, or of the given token or accessor."""
     path, accessor = run.args[-1].strip(), run.flags.on("accessor")
     if accessor and len(run.args) != 2:
         raise CommandError("Not enough arguments with -accessor (expected 2, got 1)", 1)
@@ -137,8 +139,8 @@ def capabilities(run: Invocation) -> int:
             body = {"path": path, "token": run.client.settings.token}
             secret = run.client.write("sys/capabilities-self", body, "POST")
         data = opened(secret) or secret or {}
-    found = sorted(data.get("capabilities") or data.get(path) or [])
-    return run.say(", ".join(found)) if run.table else run.data(found)
+    granted = sorted(data.get("capabilities") or data.get(path) or [])
+    return run.say(", ".join(granted)) if run.table else run.data(granted)
 
 
 TOKEN = Group(

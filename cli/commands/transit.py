@@ -27,26 +27,26 @@ def import_version(run: Invocation) -> int:
 
 
 def _send(run: Invocation, operation: str) -> int:
-    """Wrap the key in the second argument for the mount in the first, and send it."""
+    """Wrap the key in the second argument with the mount's wrapping key, and send it to the endpoint ``operation``."""
     if len(run.args) < 2:
-        wanted = f"(expected 2+, got {len(run.args)}). Wanted PATH to import into and KEY material."
-        raise CommandError(f"Incorrect argument count {wanted}", 1)
+        expectation = f"(expected 2+, got {len(run.args)}). Wanted PATH to import into and KEY material."
+        raise CommandError(f"Incorrect argument count {expectation}", 1)
     path, material, *rest = run.args
-    found = _PATH.fullmatch(path.lstrip("/"))
-    if found is None:
+    match = _PATH.fullmatch(path.lstrip("/"))
+    if match is None:
         raise CommandError("expected transit path and key name in the form :path:/keys/:name:", 1)
     key = _key(material)
     run.say("Retrieving wrapping key.")
-    public = _wrapping_key(run, found["mount"])
+    wrapping_key_pem = _wrapping_key(run, match["mount"])
     run.say("Wrapping source key with ephemeral key.\nEncrypting ephemeral key with wrapping key.")
     try:
         options = pairs.parse(rest)
     except pairs.PairError as e:
         raise CommandError(f"Failed to parse extra K=V data: {e}", 1) from e
-    options["ciphertext"] = _wrapped(key, public, options.setdefault("hash_function", "SHA256"))
+    options["ciphertext"] = _wrapped(key, wrapping_key_pem, options.setdefault("hash_function", "SHA256"))
     run.say("Submitting wrapped key.")
     with _refused("failed to call import"):
-        run.client.write(f"{found['mount']}/keys/{found['name']}/{operation}", options)
+        run.client.write(f"{match['mount']}/keys/{match['name']}/{operation}", options)
     return run.say("Success!")
 
 
@@ -67,6 +67,7 @@ def _key(material: str) -> bytes:
 
 
 def _wrapping_key(run: Invocation, mount: str) -> str:
+    """Fetch the public wrapping key of a transit mount, as PEM."""
     with _refused("failed to fetch wrapping key"):
         secret = run.client.read_strict(f"{mount}/wrapping_key")
     public = ((secret or {}).get("data") or {}).get("public_key")
@@ -75,7 +76,8 @@ def _wrapping_key(run: Invocation, mount: str) -> str:
     return public
 
 
-def _wrapped(key: bytes, public: str, hash_function: Any) -> str:
+def _wrapped(key: bytes, wrapping_key_pem: str, hash_function: Any) -> str:
+    """Wrap ``key`` for import with the RSA wrapping key (AES key wrap and RSA-OAEP), and return it in base64."""
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
@@ -83,7 +85,7 @@ def _wrapped(key: bytes, public: str, hash_function: Any) -> str:
     from ...framework.errors import InvalidRequest
 
     try:
-        recipient = load_pem_public_key(public.encode())
+        recipient = load_pem_public_key(wrapping_key_pem.encode())
         padding = key_wrapping.oaep(str(hash_function))
     except (ValueError, InvalidRequest) as e:
         raise CommandError(f"failed to wrap the key: {e}", 1) from e
@@ -93,12 +95,12 @@ def _wrapped(key: bytes, public: str, hash_function: Any) -> str:
 
 
 @contextmanager
-def _refused(what: str) -> Iterator[None]:
-    """Like ``Invocation.failing``, with the exit code of these commands."""
+def _refused(prefix: str) -> Iterator[None]:
+    """Convert a ClientError raised in the block to a CommandError with exit code 3, as the transit commands use."""
     try:
         yield
     except ClientError as e:
-        raise CommandError(f"{what}: {e}", _REFUSED) from e
+        raise CommandError(f"{prefix}: {e}", _REFUSED) from e
 
 
 _NOTE = (

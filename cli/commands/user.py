@@ -20,6 +20,7 @@ _INCOMPLETE = 3  # exit code of offboard
 
 
 def add(run: Invocation) -> int:
+    """Create a userpass user with an entity, and print the invitation link if there is one."""
     name = run.args[0]
     body = _login_fields(run) | {"name": name, "policies": run.flags.texts("policy")}
     with run.failing(f"Error adding {name}"):
@@ -34,6 +35,7 @@ def reset_password(run: Invocation) -> int:
 
 
 def accept(run: Invocation) -> int:
+    """Accept an invitation link: prompt for a new password, set it, and print the login command."""
     link = sys.stdin.readline().strip() if run.args[0] == "-" else run.args[0]
     token, _, namespace = link.rpartition(_INVITATION_PAGE)[2].partition("/")
     client = _unwrapped(run).with_(token="", namespace=unquote(namespace) or run.client.settings.namespace)
@@ -52,10 +54,11 @@ def accept(run: Invocation) -> int:
 
 
 def change_password(run: Invocation) -> int:
+    """Change the caller's own userpass password, after prompting for the current and the new one."""
     with run.failing("Error changing your password"):
         login_path = _data(run, _unwrapped(run).read("auth/token/lookup-self", preflight=True))["path"]
-        mount, found, username = login_path.rpartition("/login/")
-        if not found:
+        mount, separator, username = login_path.rpartition("/login/")
+        if not separator:
             raise CommandError("This token is not from a login with a user name and a password.", 1)
         body = {
             "password": _password(run, "Current password"),
@@ -69,11 +72,12 @@ def change_password(run: Invocation) -> int:
 
 
 def sessions(run: Invocation) -> int:
+    """List the sessions of the named user, or of the caller."""
     with run.failing("Error listing sessions"):
-        listed = _data(run, run.client.read(_sessions_path(run)))["sessions"]
+        active_sessions = _data(run, run.client.read(_sessions_path(run)))["sessions"]
     if not run.table:
-        return run.data(listed)
-    if not listed:
+        return run.data(active_sessions)
+    if not active_sessions:
         return run.say("No sessions")
     rows = [
         (
@@ -83,7 +87,7 @@ def sessions(run: Invocation) -> int:
             session["expire_time"] or "never",
             "yes" if session["current"] else "no",
         )
-        for session in listed
+        for session in active_sessions
     ]
     return run.rows(rows, ("Accessor", "Client", "Issued", "Expires", "Current"))
 
@@ -98,6 +102,7 @@ def revoke_sessions(run: Invocation) -> int:
 
 
 def lost_phone(run: Invocation) -> int:
+    """Remove a user's authenticator and revoke their sessions. Print new keys if their logins require MFA."""
     result = _on_entity(run, "lost-phone", {}, "removing the authenticator of")
 
     def show() -> int:
@@ -112,6 +117,7 @@ def lost_phone(run: Invocation) -> int:
 
 
 def offboard(run: Invocation) -> int:
+    """Delete a user, revoke their access, and print a report. Returns 3 if something could not be revoked."""
     report = _on_entity(run, "offboard", {}, "offboarding")
     run.once(lambda: _print_report(run, report) if run.table else run.data(report))
     return _INCOMPLETE if report["not_revoked"] else 0
@@ -134,7 +140,7 @@ def _print_report(run: Invocation, report: dict[str, Any]) -> int:
 
 
 def _data(run: Invocation, response: dict[str, Any] | None) -> dict[str, Any]:
-    """Print the warnings of a response, and return its data. A wrapped response is printed, and ends the command."""
+    """Print the warnings of a response, and return its data. A wrapped response is printed and stops the command."""
     if response and response.get("wrap_info"):
         raise CommandError("", run.secret(response))
     run.warnings(response)
@@ -155,9 +161,13 @@ def _id(run: Invocation, kind: str, name: str) -> str:
     return str(_data(run, response)["id"])
 
 
-def _on_entity(run: Invocation, action: str, body: dict[str, Any], doing: str) -> dict[str, Any]:
+def _on_entity(run: Invocation, action: str, body: dict[str, Any], description: str) -> dict[str, Any]:
+    """Write ``body`` to the endpoint ``action`` of the entity named by the first argument, and return the data.
+
+    ``description`` names the action in error messages.
+    """
     name = run.args[0]
-    with run.failing(f"Error {doing} {name}"):
+    with run.failing(f"Error {description} {name}"):
         return _data(run, run.client.write(f"identity/entity/id/{_id(run, 'entity', name)}/{action}", body))
 
 
@@ -166,6 +176,7 @@ def _sessions_path(run: Invocation) -> str:
 
 
 def _login_fields(run: Invocation) -> dict[str, Any]:
+    """Return the ``mount`` and ``password`` request fields, prompting for the password if ``-ask-password`` is set."""
     password = _new_password(run, "Temporary password") if run.flags.on("ask-password") else ""
     return {"mount": run.flags.text("mount"), "password": password}
 
@@ -182,20 +193,21 @@ def _password(run: Invocation, label: str) -> str:
 
 
 def _new_password(run: Invocation, label: str) -> str:
+    """Read a new password. On a terminal, it must be entered twice."""
     password = _password(run, label)
     if sys.stdin.isatty() and _password(run, "Repeat it") != password:
         raise CommandError("The passwords do not match.", 1)
     return password
 
 
-def _hand_over(run: Invocation, user: dict[str, Any], done: str) -> int:
+def _hand_over(run: Invocation, user: dict[str, Any], success_message: str) -> int:
     """Print the result of adding a user or resetting a password, with the link to the invitation if there is one."""
     if invitation := user["invitation"]:
-        place = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
-        invitation["link"] = f"{run.client.settings.address.text}{_INVITATION_PAGE}{place}"
+        fragment = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
+        invitation["link"] = f"{run.client.settings.address.text}{_INVITATION_PAGE}{fragment}"
     if not run.table:
         return run.data(user)
-    run.success(done)
+    run.success(success_message)
     if invitation:
         run.say(
             terminal.wrap(

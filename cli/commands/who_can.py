@@ -1,4 +1,4 @@
-"""``who-can``: shows who may read or change something."""
+"""``who-can``: list the identities whose policies allow an operation on a path."""
 
 from __future__ import annotations
 
@@ -8,16 +8,20 @@ from ..invocation import Invocation
 
 
 def who_can(run: Invocation) -> int:
+    """Print the entities, roles, users and tokens that may perform ``-operation`` on a path."""
     path = run.args[0]
     with run.failing(f"Error asking who can access {path}"):
-        answer = run.client.read("sys/internal/acl/who-can", {"path": path, "operation": run.flags.text("operation")})
-    found = (answer or {}).get("data") or {}
-    run.warnings(answer)
+        response = run.client.read("sys/internal/acl/who-can", {"path": path, "operation": run.flags.text("operation")})
+    result = (response or {}).get("data") or {}
+    run.warnings(response)
     if not run.table:
-        return run.data(found)
-    if not found["holders"]:
-        return run.say(f"Nobody's policies allow to {found['operation']} {found['path']}")
-    rows = [(each["namespace"] + each["kind"], each["name"], ", ".join(each["policies"])) for each in found["holders"]]
+        return run.data(result)
+    if not result["holders"]:
+        return run.say(f"Nobody's policies allow to {result['operation']} {result['path']}")
+    rows = [
+        (holder["namespace"] + holder["kind"], holder["name"], ", ".join(holder["policies"]))
+        for holder in result["holders"]
+    ]
     return run.rows(rows, ("Who", "Name", "Policies"))
 
 

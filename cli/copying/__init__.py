@@ -1,6 +1,7 @@
-"""``operator copy``: copies what a Vault-like server has to another one, through the public API.
+"""``operator copy``: copies the contents of a Vault-compatible server to another one through the public API.
 
-Like ``apply`` and ``export``, it finds and writes objects with `server/apply`. ``mounts`` does so for all mounts, and
-adds the passwords that only the storage of the old server has. ``everything`` has the order, and ``servers`` both
-servers. The other modules copy what is more than an object with fields: keys, versions of secrets, and what has an id.
+Like ``apply`` and ``export``, it discovers and writes objects with ``server/apply``. ``mounts`` does this for each
+mount, and adds the credentials that can only be read from the old server's raw storage. ``namespaces`` defines the
+order, and ``servers`` wraps both servers. The other modules copy what is more than a set of fields: keys, secret
+versions, and objects with server-generated IDs.
 """

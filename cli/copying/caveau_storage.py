@@ -1,4 +1,4 @@
-"""Finds the secrets of engines in the storage of Caveau, and returns them as Vault's storage has them."""
+"""Reads the credentials of engines from Caveau's raw storage, and converts them to Vault's storage format."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ _TOTP_KEYS = "identity/mfa/totp"
 
 
 async def read_as_vault(read: Callable[[str], Awaitable[Data]], path: str) -> Data:
-    """What Vault's storage would have at ``path``. ``read`` returns what Caveau's storage has at a path, ``{}`` if
-    there is nothing. Raises KeyError if the secret is missing."""
-    table, uuid, *place = path.split("/")
+    """Return the entry that Vault's storage would have at ``path``, built from Caveau's storage.
+
+    ``read`` returns Caveau's entry at a path, or ``{}`` if there is none. Raises KeyError if the secret is missing.
+    """
+    table, uuid, *segments = path.split("/")
     mount = f"{table}/{uuid}"
-    match place:
+    match segments:
         case ["totpkeys", method, entity]:
             return {"key": (await read(f"{_TOTP_KEYS}/{method}/{entity}"))["totp"]["key"]}
         case ["key", name]:
@@ -24,7 +26,7 @@ async def read_as_vault(read: Callable[[str], Awaitable[Data]], path: str) -> Da
         case ["user", name]:
             return {"PasswordHash": b64encode((await read(f"{mount}/user/{name}"))["hash"].encode()).decode()}
         case ["policy", _]:
-            return {}  # keys of transit have another form here
+            return {}  # Caveau stores transit keys in a different format
         case ["config", "key", id]:
             return {"private_key": _pem(_with_id((await read(f"{mount}/authorities"))["keys"], id)["pkcs8"])}
         case ["config", "issuer", id]:
@@ -37,23 +39,24 @@ async def read_as_vault(read: Callable[[str], Awaitable[Data]], path: str) -> Da
                 "root_credentials_rotate_statements": connection["root_rotation_statements"],
             }
     config = await read(f"{mount}/config")
-    if place != ["config"]:
+    if segments != ["config"]:
         return config
     tls = {"ClientTLSCert": config.get("client_tls_cert"), "ClientTLSKey": config.get("client_tls_key")}
     return config | {"LDAP": config | tls, "CredentialsRaw": config.get("credentials")}
 
 
 def folder_as_caveau(path: str) -> str:
-    """Where Caveau has the keys for second factors, which Vault has in ``sys/mfa/totpkeys``."""
+    """Translate Vault's storage prefix for TOTP MFA keys, ``sys/mfa/totpkeys``, to Caveau's."""
     return path.replace("sys/mfa/totpkeys", _TOTP_KEYS)
 
 
-def _with_id(found: list[Data], id: str) -> Data:
-    return next((each for each in found if each["id"] == id), {})
+def _with_id(items: list[Data], id: str) -> Data:
+    """Return the item with the given ID, or an empty dict."""
+    return next((item for item in items if item["id"] == id), {})
 
 
 def _pem(key: str) -> str:
-    """A private key as PEM. ``key``: its PKCS #8 form in Base64. Raises KeyError if the key is elsewhere."""
+    """Convert a base64 PKCS #8 private key to PEM. Raises KeyError if it is empty because it is stored externally."""
     if not key:
         raise KeyError("private_key")
     return "\n".join(["-----BEGIN PRIVATE KEY-----", *wrap(key, 64), "-----END PRIVATE KEY-----", ""])

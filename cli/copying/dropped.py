@@ -1,7 +1,7 @@
-"""Finds the settings that the new server does not keep, and decides which of them restrict access.
+"""Detects the settings that the new server does not keep, and decides which of them restrict access.
 
-Servers ignore fields that they do not know, often without a warning. Their OpenAPI documents predict this, and reading
-the object back shows it.
+Servers ignore unknown fields, often without a warning. The OpenAPI document predicts this, and reading the object back
+confirms it.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ _RESTRICTING_WORD: Final = re.compile(
     r"|threshold|ttl|uses|verify"
 )
 _OPERATIONAL_WORDS: Final = frozenset({"backoff", "cache", "cas", "entries", "retries", "retry", "versions"})
-"""Limits with these words in their names concern how the server works. Nobody gains access without them."""
+"""Limits with these words in their names are operational. Losing them does not widen anyone's access."""
 _DEFAULTS_TO: Final = {"revoked_safety_buffer": "safety_buffer"}
-"""Settings whose default is the value of another one."""
-_NO_LIMIT: Final = "permit"  # for example in not_after_bound of roles for certificates
+"""Maps a setting to the setting whose value is its default."""
+_NO_LIMIT: Final = "permit"  # e.g. in not_after_bound of PKI roles
 _SLASHES: Final = "allow_slashes_in_identity_templates"
 _FREE_TEXT_TEMPLATE: Final = re.compile(r"\{\{(?![^}]*\.id\s*\}\})")  # an ID never contains a slash
 
 
 def is_restriction(name: str, value: Any) -> bool:
-    """Check whether an object would allow more without this setting, judging by its name."""
+    """Return whether an object would allow more without this setting, judging mainly by its name."""
     if name.startswith("allow_"):
         return value is False
     words = name.split("_")
@@ -38,24 +38,27 @@ def is_restriction(name: str, value: Any) -> bool:
 
 
 def described_fields(description: Description | None, path: str, data: Mapping[str, Any]) -> Fields:
-    """Return the fields that a server accepts at ``path``, or nothing if that is not known.
+    """Return the fields that the OpenAPI document lists for ``path``, or an empty mapping if they are unknown.
 
-    OpenBao describes some paths with the fields of others, so a description counts only if it has at least half of the
-    fields that are set in ``data``."""
+    OpenBao documents some paths with the fields of others, so a schema is used only if it has at least half of the
+    fields that are set in ``data``.
+    """
     if description is None:
         return {}
-    wanted = {name for name, value in data.items() if name not in ("name", _SLASHES) and not _is_empty(value)}
+    set_fields = {name for name, value in data.items() if name not in ("name", _SLASHES) and not _is_empty(value)}
     parent, _, last = path.rpartition("/")
     for template in (path, f"{description.template(parent)}/{last}", description.template(path)):
         fields = description.fields(template)
-        if wanted and len(wanted - fields.keys()) <= len(wanted) // 2:
+        if set_fields and len(set_fields - fields.keys()) <= len(set_fields) // 2:
             return fields
     return {}
 
 
 def settings_in_effect(data: Mapping[str, Any], source_fields: Fields) -> dict[str, Any]:
-    """Return the part of ``data`` whose loss would matter: what is writable on the old server, and not at its default.
-    A security check that is on by default matters too."""
+    """Return the settings in ``data`` whose loss would matter: those that are writable and not at their default.
+
+    An enabled security check is included even if it is on by default.
+    """
     settings = {}
     for name, value in data.items():
         if name == _SLASHES:
@@ -71,27 +74,31 @@ def settings_in_effect(data: Mapping[str, Any], source_fields: Fields) -> dict[s
     return settings
 
 
-def unknown(settings: Mapping[str, Any], shown: Mapping[str, Any], target_fields: Fields) -> set[str]:
-    """Return the settings that the new server neither shows nor describes. It may describe one that it never shows."""
-    return settings.keys() - shown.keys() - target_fields.keys()
+def unknown(settings: Mapping[str, Any], actual: Mapping[str, Any], target_fields: Fields) -> set[str]:
+    """Return the settings that are neither in the new server's response (``actual``) nor in its OpenAPI schema.
+
+    The schema is consulted because some fields are write-only.
+    """
+    return settings.keys() - actual.keys() - target_fields.keys()
 
 
-def not_applied(data: Mapping[str, Any], shown: Mapping[str, Any]) -> set[str]:
-    """Return the fields that the new server shows after the write, but with less effect than they were written with."""
-    return {name for name, value in data.items() if name in shown and _is_weaker(name, value, shown[name])}
+def not_applied(data: Mapping[str, Any], actual: Mapping[str, Any]) -> set[str]:
+    """Return the fields whose value as read back (``actual``) has less effect than the value that was written."""
+    return {name for name, value in data.items() if name in actual and _is_weaker(name, value, actual[name])}
 
 
-def _is_weaker(name: str, written: Any, shown: Any) -> bool:
-    # Other differences are the server's own spelling of the value, such as lower case or another time format.
-    if same(written, shown):
+def _is_weaker(name: str, written: Any, actual: Any) -> bool:
+    """Return whether a value was lost or changed in substance by the server, rather than only normalized."""
+    # Differences not handled below are the server's normalization, such as lower case or another time format.
+    if same(written, actual):
         return False
     if _is_empty(written):
-        return written is False and shown is True and is_restriction(name, written)
-    if isinstance(written, list) and isinstance(shown, list):
-        return len(shown) < len({str(each).lower() for each in written})
-    if isinstance(written, int | float) and isinstance(shown, int | float):
+        return written is False and actual is True and is_restriction(name, written)
+    if isinstance(written, list) and isinstance(actual, list):
+        return len(actual) < len({str(item).lower() for item in written})
+    if isinstance(written, int | float) and isinstance(actual, int | float):
         return True
-    return _is_empty(shown)
+    return _is_empty(actual)
 
 
 def _is_empty(value: Any) -> bool:

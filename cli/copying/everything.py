@@ -1,4 +1,4 @@
-"""The order in which a namespace is copied: first what other data refers to."""
+"""Copies a namespace in dependency order, so that objects exist before others refer to them."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ _CONSTRAINT = re.compile(r'"deny"|\b(control_group|(allowed|denied|required)_par
 
 
 async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
-    """Copy everything, with the namespaces below; or ``only`` some mounts, such as ``secret`` and ``auth/userpass``."""
+    """Copy a namespace and its children, or ``only`` the given mounts, such as ``secret`` and ``auth/userpass``."""
     mounts = await _mounts(servers.old)
     if unknown := set(only) - mounts.keys():
         raise NotCopied(f"the old server has no mount at {', '.join(sorted(unknown))}")
-    present = await _mounts(servers.new)
+    target_mounts = await _mounts(servers.new)
     await servers.description()
     if not (only or servers.namespace):
         with servers.step("plugins"):
@@ -39,11 +39,11 @@ async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
     with servers.step("mounts"):
         for path in only or list(mounts):
             with servers.noting(path):
-                await enable(servers, path, mounts[path], present.get(path))
-    present = await _mounts(servers.new)
+                await enable(servers, path, mounts[path], target_mounts.get(path))
+    target_mounts = await _mounts(servers.new)
     for path, mount in mounts.items():
-        if _kind(mount) == _kind(present.get(path, {})):
-            servers.ids.add(mount["accessor"], present[path]["accessor"])
+        if _kind(mount) == _kind(target_mounts.get(path, {})):
+            servers.ids.add(mount["accessor"], target_mounts[path]["accessor"])
     servers.known = Description(await servers.new.openapi())
     if only:
         await learn(servers, "entity")
@@ -54,9 +54,9 @@ async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
             enabled = [_described(path, mount) for path, mount in mounts.items() if mount["accessor"] in servers.ids]
             await copy_grants(servers, enabled)
     if not only or any(path.startswith("auth/") for path in only):
-        with servers.step("second factors"):  # before the first user, who would not need one
+        with servers.step("second factors"):  # before any user exists, who could otherwise log in without MFA
             await copy_second_factors(
-                servers, {_kind(mount) for path, mount in present.items() if path.startswith("auth/")}
+                servers, {_kind(mount) for path, mount in target_mounts.items() if path.startswith("auth/")}
             )
     for path in only or [path for path, mount in mounts.items() if _kind(mount) not in OWN_TYPES]:
         if mounts[path]["accessor"] in servers.ids:
@@ -72,55 +72,62 @@ async def copy_namespace(servers: Servers, only: Collection[str] = ()) -> None:
     if not only:
         await _copy_namespaces(servers)
         if not servers.namespace:
-            with servers.step("quotas"):  # at the end, because they would slow down the rest
+            with servers.step("quotas"):  # last, because quotas would slow down the copy
                 for kind in ("rate-limit", "lease-count"):
                     await servers.each(servers.copy, servers.below(f"sys/quotas/{kind}"))
 
 
 async def _mounts(server: HttpApi) -> dict[str, Data]:
-    """All mounts by their paths, without a slash at the end."""
+    """Return all secrets engines and auth methods of a server by path, without a trailing slash."""
     return {f"{prefix}{path.rstrip('/')}": mount for table, prefix in (("mounts", ""), ("auth", "auth/"))
             for path, mount in (await server.read(f"sys/{table}") or {}).items()}  # fmt: skip
 
 
 def _kind(mount: Data) -> str:
+    """Return a mount's type, normalized: without the ``ns_`` prefix, and with ``generic`` as ``kv``."""
     kind = str(mount.get("type", "")).removeprefix("ns_")
-    return "kv" if kind == "generic" else kind  # which is an old name
+    return "kv" if kind == "generic" else kind  # "generic" is the legacy name
 
 
 def _described(path: str, mount: Data) -> Mount:
+    """Build a ``Mount`` from an entry of the mount table."""
     kind = f"auth/{_kind(mount)}" if path.startswith("auth/") else _kind(mount)
     return Mount(path, kind, mount.get("uuid", ""), (mount.get("options") or {}).get("version", "1"))
 
 
-async def enable(servers: Servers, path: str, mount: Data, present: Data | None) -> None:
-    """Make the new server have a mount with the settings of the old one. ``present``: what it has there."""
+async def enable(servers: Servers, path: str, mount: Data, existing: Data | None) -> None:
+    """Create or tune a mount on the new server to match the old one. ``existing`` is its current entry, if any.
+
+    Raises NotCopied if a mount of another type is at that path.
+    """
     if _kind(mount) in OWN_TYPES and _kind(mount) != "token":
         return
-    place = f"sys/mounts/{path}/tune"
-    if present is None:
-        created_at = f"sys/{path}" if path.startswith("auth/") else f"sys/mounts/{path}"
-        await servers.send(created_at, mount)
+    tune_path = f"sys/mounts/{path}/tune"
+    if existing is None:
+        enable_path = f"sys/{path}" if path.startswith("auth/") else f"sys/mounts/{path}"
+        await servers.send(enable_path, mount)
         config = dict(mount.get("config") or {})
         has_lockout = config.pop("user_lockout_config", None)  # Vault accepts it only when the mount is tuned
-        await servers.verify(place, config, await servers.present(place), partial(servers.new.delete, created_at))
+        await servers.verify(
+            tune_path, config, await servers.present(tune_path), partial(servers.new.delete, enable_path)
+        )
         if not has_lockout:
             return
-    elif _kind(present) != _kind(mount):
-        raise NotCopied(f"the new server has a mount of type {_kind(present)} there")
-    settings = await servers.get(place)
+    elif _kind(existing) != _kind(mount):
+        raise NotCopied(f"the new server has a mount of type {_kind(existing)} there")
+    settings = await servers.get(tune_path)
     if _kind(mount) == "token":
-        settings.pop("token_type", None)  # it is fixed there
+        settings.pop("token_type", None)  # the token auth method does not allow tuning it
     if not (mount.get("config") or {}).get("default_lease_ttl"):
-        settings.pop("default_lease_ttl", None)  # that of the server, which can be more than the mount's maximum
-    if differs(settings, await servers.present(place)):
-        # Lockouts after failed logins are shown by other names than they are written.
+        settings.pop("default_lease_ttl", None)  # the server's default, which can exceed the mount's maximum
+    if differs(settings, await servers.present(tune_path)):
+        # User lockout settings are read and written under different names.
         lockout = {name.removeprefix("user_"): value for name, value in settings.items() if name.startswith(_LOCKOUT)}
-        await servers.put(place, settings, hidden={"user_lockout_config": lockout} if lockout else {})
+        await servers.put(tune_path, settings, hidden={"user_lockout_config": lockout} if lockout else {})
 
 
 async def _copy_shared(servers: Servers) -> None:
-    """Copy what belongs to no mount."""
+    """Copy the objects that belong to no mount: identities, policies, the OIDC provider and token roles."""
     with servers.step("identity"):
         await copy_identity(servers)
     with servers.step("policies"):
@@ -133,13 +140,14 @@ async def _copy_shared(servers: Servers) -> None:
 
 
 async def _copy_policy(servers: Servers, path: str) -> None:
-    if path == "sys/policies/acl/root":  # it has no text
+    """Copy one policy if it differs. If a restrictive policy fails, record it so that auth methods are skipped."""
+    if path == "sys/policies/acl/root":  # the root policy has no rules
         return
-    policy, present = await servers.get(path), await servers.present(path)
-    if not differs(policy, present):
+    policy, existing = await servers.get(path), await servers.present(path)
+    if not differs(policy, existing):
         return
-    # Some policies can only be changed by requests that name the present version; -1 stands for none.
-    cas = {"cas": present.get("version", -1)} if policy.get("cas_required") or present.get("cas_required") else {}
+    # With cas_required, a write must name the current version; -1 means that the policy does not exist.
+    cas = {"cas": existing.get("version", -1)} if policy.get("cas_required") or existing.get("cas_required") else {}
     rules = _COMMENT.sub("", policy.get("policy", ""))
     try:
         if _CONTROL_GROUP.search(rules) and not await _enforces_control_groups(servers.new):
@@ -148,14 +156,17 @@ async def _copy_policy(servers: Servers, path: str) -> None:
             servers.report(path, "it allows more than before, without control_group")
         await servers.put(path, policy, hidden=cas)
     except (RestrictionLost, Refused):
-        # Leaving the policy out would widen access too, for those whose other policies allow what it restricts.
+        # Omitting the policy would also widen access, for tokens whose other policies allow what it restricts.
         if _CONSTRAINT.search(rules) and not servers.allow_lost_restrictions:
             servers.missing_denials.append(f"{servers.namespace}{path}")
         raise
 
 
 async def _enforces_control_groups(server: HttpApi) -> bool:
-    """Vault without Enterprise stores a policy with a control group, but grants its requests without approval."""
+    """Return whether the server enforces control groups.
+
+    Vault Community Edition stores a policy with a control group, but grants its requests without approval.
+    """
     try:
         await server.write("sys/control-group/request", {"accessor": "none"})  # this only queries a status
     except Refused as error:
@@ -166,10 +177,11 @@ async def _enforces_control_groups(server: HttpApi) -> bool:
 
 
 async def _copy_namespaces(servers: Servers) -> None:
-    present = await servers.new.list("sys/namespaces")
+    """Create the missing child namespaces on the new server, and copy each of them."""
+    existing = await servers.new.list("sys/namespaces")
     for name in await servers.names("sys/namespaces"):
         with servers.noting(name):
-            if name not in present:
+            if name not in existing:
                 metadata = (await servers.get(f"sys/namespaces/{name}")).get("custom_metadata")
                 await servers.put(f"sys/namespaces/{name}", {"custom_metadata": metadata})
             await copy_namespace(servers.inside(name))

@@ -34,7 +34,10 @@ Rules = dict[str, list[str]]
 
 
 async def copy_grants(servers: Servers, mounts: Iterable[Mount]) -> None:
-    """Call this after the identities were copied. ``mounts`` are those that exist on the new server."""
+    """Copy the KV grants of all entities and groups. ``mounts`` are those that exist on the new server.
+
+    Identities must already have been copied.
+    """
     if "sys/grants/entity/name" not in (await servers.description()).lists():
         return
     kv_mounts = [mount for mount in mounts if mount.kind == "kv"]
@@ -51,7 +54,10 @@ async def copy_grants(servers: Servers, mounts: Iterable[Mount]) -> None:
 
 
 async def _copy(servers: Servers, mounts: list[Mount], restrictions: Mapping[str, str] | None, path: str) -> None:
-    """Copy the grants of one entity or group. With ``restrictions`` (see ``_restricting_rules``), write a policy."""
+    """Copy the grants of one entity or group: as grants if ``restrictions`` is None, and otherwise as a policy.
+
+    ``restrictions`` is the result of ``_restricting_rules``.
+    """
     if servers.missing_denials:
         raise NotCopied(f"its grants could allow more without {servers.missing_denials[0]}")
     levels: dict[str, str] = (await servers.old.read(path) or {}).get("grants") or {}
@@ -62,15 +68,15 @@ async def _copy(servers: Servers, mounts: list[Mount], restrictions: Mapping[str
         if full_path.startswith(f"{mount.path}/")
     ]
     if restrictions is None:
-        wanted = {"grants": {f"{grant.mount}/{grant.path}": grant.level for grant in grants}}
-        if grants and wanted != await servers.present(path):
-            await servers.send(path, wanted)
+        body = {"grants": {f"{grant.mount}/{grant.path}": grant.level for grant in grants}}
+        if grants and body != await servers.present(path):
+            await servers.send(path, body)
         return
     rules: Rules = {}
     for mount in mounts:
         with servers.noting(path):
-            own = [grant for grant in grants if grant.mount == mount.path]
-            rules |= _checked(_rules(_expressible(servers, path, own), mount), restrictions)
+            mount_grants = [grant for grant in grants if grant.mount == mount.path]
+            rules |= _checked(_rules(_expressible(servers, path, mount_grants), mount), restrictions)
     if rules:
         await _attach(servers, path.replace("sys/grants/", "identity/", 1), rules)
 
@@ -91,9 +97,10 @@ def _is_literal(path: str) -> bool:
 
 
 def _rules(grants: list[KvGrant], mount: Mount) -> Rules:
+    """Translate the grants of one KV mount to the equivalent ACL policy rules."""
     rules: Rules = {}
     endpoints = V2_ENDPOINTS if mount.version == "2" else V1_ENDPOINTS
-    own = MountGrants(grants, mount.path)
+    mount_grants = MountGrants(grants, mount.path)
     for endpoint, by_level in endpoints.items():
         if endpoint in _ONLY_IN_CAVEAU:
             continue
@@ -102,7 +109,7 @@ def _rules(grants: list[KvGrant], mount: Mount) -> Rules:
             # Vault has no scan, and a rule for "a" would also allow listing the folder "a/".
             allowed = by_level.get(grant.level, frozenset()) - {"scan", "" if is_folder(grant.path) else "list"}
             parents = parent_folders(grant.path)
-            inherited = by_level.get(own.level(parents[-1]), frozenset()) if parents else frozenset[str]()
+            inherited = by_level.get(mount_grants.level(parents[-1]), frozenset()) if parents else frozenset[str]()
             if allowed or inherited:
                 rules[prefix + grant.path + "*" * is_folder(grant.path)] = sorted(allowed) or ["deny"]
             if grant.level == WRITER and "list" in inherited:  # Vault cannot hide single keys in a list
@@ -128,7 +135,7 @@ async def _restricting_rules(servers: Servers) -> dict[str, str]:
 
 
 def _checked(rules: Rules, restrictions: Mapping[str, str]) -> Rules:
-    """Raise NotCopied if a rule would take priority over a restricting one, which a grant never does."""
+    """Return ``rules``, or raise NotCopied if one would take priority over a restricting rule, which no grant does."""
     for restricting, policy in restrictions.items():
         for path in _overriding(rules, restricting):
             raise NotCopied(f'a rule for {path} would override the restricting rule "{restricting}" of policy {policy}')
@@ -136,6 +143,7 @@ def _checked(rules: Rules, restrictions: Mapping[str, str]) -> Rules:
 
 
 def _overriding(rules: Rules, restricting: str) -> Iterator[str]:
+    """Yield the paths of the allowing ``rules`` that overlap the pattern ``restricting`` and are more specific."""
     pattern = _TEMPLATE_AND_REST.sub("*", restricting)  # a template may have any value
     matcher = PathRules({pattern: True})
     for path, capabilities in rules.items():
@@ -147,6 +155,7 @@ def _overriding(rules: Rules, restricting: str) -> Iterator[str]:
 
 
 async def _attach(servers: Servers, holder_path: str, rules: Rules) -> None:
+    """Write ``rules`` as a policy on the new server, and attach it to the entity or group at ``holder_path``."""
     holder = await servers.present(holder_path)
     name = f"grant-{holder['id']}"
     # JSON, so that quotes in a name are escaped and stay part of the path

@@ -1,4 +1,6 @@
-"""Copies what is in a mount: its settings, and its roles, users and groups, as the old server describes its API."""
+"""Copies the contents of a mount (settings, roles, users and groups), as listed in the old server's OpenAPI
+document.
+"""
 
 from __future__ import annotations
 
@@ -20,49 +22,53 @@ _KNOWN: Final = frozenset((
     "ssh", "totp", "transit", "auth/approle", "auth/aws", "auth/azure", "auth/cert", "auth/gcp", "auth/github",
     "auth/jwt", "auth/kubernetes", "auth/ldap", "auth/oidc", "auth/okta", "auth/radius", "auth/userpass",
 ))  # fmt: skip
-"""The types of mounts whose passwords and keys are copied, too."""
+"""The mount types that can be copied, including their passwords and keys."""
 
 
 async def copy_mount(servers: Servers, mount: Mount) -> None:
+    """Copy all objects in a mount. Raises NotCopied if its type is not supported."""
     if mount.kind not in _KNOWN:
         raise NotCopied(f"this command does not know what is in mounts of type {mount.kind.removeprefix('auth/')}")
     if mount.kind == "kv":
         await copy_kv(servers, mount.path, mount.version)
         return
-    if begin := _BEFORE.get(mount.kind):
-        await begin(servers, mount)
+    if before_hook := _BEFORE.get(mount.kind):
+        await before_hook(servers, mount)
     description = await servers.description()
     settings = {path: path.replace(mount.path, mount.kind, 1) for path in description.settings(mount.path)}
-    for path, place in settings.items():
-        if place not in _NAMES_ROLES:
+    for path, template in settings.items():
+        if template not in _NAMES_ROLES:
             with servers.noting(path):
-                await _copy_object(servers, mount, place, path)
+                await _copy_object(servers, mount, template, path)
     for folder in description.folders(mount.path):
-        place = f"{folder.replace(mount.path, mount.kind, 1)}/{{}}"
-        await servers.each(partial(_copy_object, servers, mount, place), servers.below(folder))
-    for path, place in settings.items():
-        if place in _NAMES_ROLES:
+        template = f"{folder.replace(mount.path, mount.kind, 1)}/{{}}"
+        await servers.each(partial(_copy_object, servers, mount, template), servers.below(folder))
+    for path, template in settings.items():
+        if template in _NAMES_ROLES:
             with servers.noting(path):
-                await _copy_object(servers, mount, place, path)
-    if end := _AFTER.get(mount.kind):
-        await end(servers, mount)
+                await _copy_object(servers, mount, template, path)
+    if after_hook := _AFTER.get(mount.kind):
+        await after_hook(servers, mount)
 
 
-async def _copy_object(servers: Servers, mount: Mount, place: str, path: str) -> None:
-    """``place`` is the path in a mount that is named after its type, with ``{}`` instead of the name of the object."""
-    if reason := _LATER.get(place):
+async def _copy_object(servers: Servers, mount: Mount, template: str, path: str) -> None:
+    """Copy one object of a mount, using the special handling registered for ``template``, if any.
+
+    ``template`` is ``path`` with the mount's type in place of its path, and ``{}`` in place of the object's name.
+    """
+    if reason := _LATER.get(template):
         if not await servers.present(path):
             raise NotCopied(f"{reason}. Create it when you switch")
-    elif copy := _SPECIAL.get(place):
+    elif copy := _SPECIAL.get(template):
         await copy(servers, mount, path)
-    elif hidden := _HIDDEN.get(place):
-        await _copy_with_secrets(servers, mount, path, hidden, partial(_written, place))
+    elif hidden := _HIDDEN.get(template):
+        await _copy_with_secrets(servers, mount, path, hidden, partial(_written, template))
     else:
-        await servers.copy(path, partial(_written, place))
+        await servers.copy(path, partial(_written, template))
 
 
 _NAMES_ROLES: Final = ("pki/config/acme", "ssh/config/zeroaddress")
-"""Settings that name roles, which must be there before."""
+"""Settings that refer to roles, and must therefore be copied after them."""
 _LATER: Final = {
     "aws/static-roles/{}": "creating it replaces an access key",
     "azure/static-roles/{}": "creating it adds a secret to the application",
@@ -70,14 +76,17 @@ _LATER: Final = {
     **{f"{kind}/{folder}/{{}}": "creating it changes passwords"
        for kind in ("ldap", "openldap") for folder in ("library", "static-role")},
 }  # fmt: skip
-"""What changes passwords elsewhere if it is created, and why it is not copied."""
+"""Objects that are not copied because creating them rotates external credentials, with the reason to report."""
 
-# -- secrets that servers do not show --------------------------------------------------------------
+# -- write-only secrets -----------------------------------------------------------------------------
 
 
 class _Hidden(NamedTuple):
-    """What servers do not show of an object. ``shown`` is a setting that is only there if there is a secret. ``names``
-    are the names of the secrets, and those in Vault's storage, where the object is in ``folder`` if it has a name."""
+    """The write-only fields of an object, which must be read from raw storage.
+
+    ``indicator`` is a readable field that is set only if the object has secrets. ``names`` maps API field names to
+    their names in Vault's storage. ``folder`` is the storage prefix of named objects.
+    """
 
     shown: str
     names: dict[str, str]
@@ -111,66 +120,81 @@ _HIDDEN: Final = {
 }
 
 
-async def _copy_with_secrets(servers: Servers, mount: Mount, path: str, hidden: _Hidden, written: Written) -> None:
-    shown = await servers.get(path)
-    if not shown or (hidden.shown and not shown.get(hidden.shown)):
-        await servers.copy(path, written)
+async def _copy_with_secrets(
+    servers: Servers, mount: Mount, path: str, write_only: _Hidden, to_request: Written
+) -> None:
+    """Copy an object together with its write-only fields, which are read from the old server's raw storage.
+
+    Raises NotCopied if raw storage is unavailable. An auth method's configuration is then still copied without them.
+    """
+    source = await servers.get(path)
+    if not source or (write_only.shown and not source.get(write_only.shown)):
+        await servers.copy(path, to_request)
         return
-    place = f"{hidden.folder}/{path.rpartition('/')[2]}" if hidden.folder else path.removeprefix(f"{mount.path}/")
+    storage_key = (
+        f"{write_only.folder}/{path.rpartition('/')[2]}" if write_only.folder else path.removeprefix(f"{mount.path}/")
+    )
     try:
-        stored = await servers.raw(f"{mount.storage}/{place}")
+        stored = await servers.raw(f"{mount.storage}/{storage_key}")
     except NotCopied as reason:
-        if hidden.folder or not mount.kind.startswith("auth/"):
+        if write_only.folder or not mount.kind.startswith("auth/"):
             raise
-        await servers.copy(path, written)
-        raise NotCopied(f"without its {' and '.join(hidden.names)}: {reason}") from None
+        await servers.copy(path, to_request)
+        raise NotCopied(f"without its {' and '.join(write_only.names)}: {reason}") from None
     stored |= stored.get("LDAP") or {}
-    secrets = {name: stored.get(name) or stored.get(there) for name, there in hidden.names.items()}
-    texts = {name: _text(name, value) for name, value in secrets.items() if value}
-    await servers.put(path, written(shown), hidden=texts, written=written)
+    secrets = {name: stored.get(name) or stored.get(stored_name) for name, stored_name in write_only.names.items()}
+    encoded = {name: _text(name, value) for name, value in secrets.items() if value}
+    await servers.put(path, to_request(source), hidden=encoded, written=to_request)
 
 
 def _text(name: str, secret: Any) -> Any:
+    """Convert a secret from its form in Vault's storage to the form that the API accepts."""
     if name == "password_hash":
         return b64decode(secret).decode()
     return json.dumps(secret) if isinstance(secret, dict) else secret  # the key of a service account
 
 
-# -- what was written to get what a server shows ---------------------------------------------------
+# -- converting read responses to write requests ----------------------------------------------------
 
 
-def _written(place: str, shown: Data) -> Data:
-    """What to write for an object that another server shows so."""
-    given = _GIVEN.get(place)
-    shown = as_written(place, shown)
-    return request_for(place, given(shown) if given else shown)
+def _written(template: str, data: Data) -> Data:
+    """Convert an object as read from a server to the request body that recreates it."""
+    converter = _GIVEN.get(template)
+    data = as_written(template, data)
+    return request_for(template, converter(data) if converter else data)
 
 
 def _without(*names: str) -> Written:
-    return lambda shown: {name: value for name, value in shown.items() if name not in names}
+    """Return a converter that removes the given fields."""
+    return lambda data: {name: value for name, value in data.items() if name not in names}
 
 
-def _azure_role(shown: Data) -> Data:
-    if shown.get("persist_app"):
+def _azure_role(data: Data) -> Data:
+    """Return an Azure role unchanged. Raises NotCopied for ``persist_app``, which would create another application."""
+    if data.get("persist_app"):
         raise NotCopied("creating it creates another application. Create it when you switch")
-    return shown
+    return data
 
 
-def _aws_role(shown: Data) -> Data:
+def _aws_role(data: Data) -> Data:
+    """Convert an AWS auth role to a request: drop ``role_id``, and the EC2-only fields that are unset."""
     only_ec2 = "allow_instance_migration", "disallow_reauthentication", "role_tag"
-    return {name: value for name, value in shown.items() if name != "role_id" and (value or name not in only_ec2)}
+    return {name: value for name, value in data.items() if name != "role_id" and (value or name not in only_ec2)}
 
 
-def _gcp_role(shown: Data) -> Data:
-    """Vault refuses names that it does not know, even without a value. Without ``allow_gce_inference``, it is true."""
-    return {name: value for name, value in shown.items()
+def _gcp_role(data: Data) -> Data:
+    """Convert a GCP auth role to a request: drop ``role_id`` and empty fields.
+
+    Vault rejects unknown fields even if they are empty. ``allow_gce_inference`` is kept because it defaults to true.
+    """
+    return {name: value for name, value in data.items()
             if name == "allow_gce_inference" or (value and name != "role_id")}  # fmt: skip
 
 
-def _roleset(shown: Data) -> Data:
-    """It gets another service account on the new server."""
-    given: Data = {name: shown[name] for name in ("secret_type", "bindings", "token_scopes") if name in shown}
-    return {"project": shown.get("project") or shown["service_account_project"], **given}
+def _roleset(data: Data) -> Data:
+    """Convert a GCP roleset to a request. The new server creates its own service account for it."""
+    fields: Data = {name: data[name] for name in ("secret_type", "bindings", "token_scopes") if name in data}
+    return {"project": data.get("project") or data["service_account_project"], **fields}
 
 
 _GIVEN: Final[dict[str, Written]] = {
@@ -185,6 +209,7 @@ _GIVEN: Final[dict[str, Written]] = {
 
 
 async def _copy_database(servers: Servers, mount: Mount, path: str) -> None:
+    """Copy a database connection, with its credentials from raw storage, without verifying the connection."""
     stored = await servers.raw(f"{mount.storage}/config/{path.rpartition('/')[2]}")
     await servers.put(path, {
         "plugin_name": stored["plugin_name"],
@@ -196,7 +221,7 @@ async def _copy_database(servers: Servers, mount: Mount, path: str) -> None:
 
 
 async def _copy_rabbitmq(servers: Servers, mount: Mount) -> None:
-    """Copy the connection, which cannot be read."""
+    """Copy the RabbitMQ connection from raw storage, because the API cannot read it."""
     path = f"{mount.path}/config/connection"
     with servers.noting(path):
         connection = await servers.raw(f"{mount.storage}/config/connection")
@@ -205,12 +230,13 @@ async def _copy_rabbitmq(servers: Servers, mount: Mount) -> None:
 
 
 async def _copy_approle(servers: Servers, mount: Mount, path: str) -> None:
+    """Copy an AppRole role and its role ID."""
     await servers.copy(path)
     await servers.copy(f"{path}/role-id")
 
 
 async def _copy_aws_logins(servers: Servers, mount: Mount) -> None:
-    """Copy the certificates of ``auth/aws``, which are listed elsewhere, and when the lists of logins are tidied."""
+    """Copy the certificates and tidy settings of an AWS auth method, which the generic listing misses."""
     names = await servers.names(f"{mount.path}/config/certificates")
     for path in (*(f"certificate/{name}" for name in names), "tidy/identity-accesslist", "tidy/roletag-denylist"):
         with servers.noting(f"{mount.path}/config/{path}"):
@@ -218,7 +244,7 @@ async def _copy_aws_logins(servers: Servers, mount: Mount) -> None:
 
 
 async def _copy_crl(servers: Servers, mount: Mount, path: str) -> None:
-    """Copy a list of revoked certificates. The server downloads it again, if it did so before."""
+    """Copy a CRL of the cert auth method by its URL. Raises NotCopied for an uploaded CRL that the new server lacks."""
     if url := ((await servers.get(path)).get("cdp") or {}).get("url"):
         if url != ((await servers.present(path)).get("cdp") or {}).get("url"):
             await servers.send(path, {"url": url})

@@ -1,6 +1,6 @@
-"""Copies the settings that belong to no mount, and names what stays behind.
+"""Copies the settings that belong to no mount, and reports everything that was not copied.
 
-The old server lists its paths. So nothing is left out without a word, whatever version it has.
+The paths come from the old server's OpenAPI document, so nothing is omitted silently, whatever its version.
 """
 
 from __future__ import annotations
@@ -16,11 +16,16 @@ _STAYS = re.compile(
     r"|identity/mfa/(method(/\w+)?|status)|sys/(grants/.*|leases/lookup|raw|version-history|policy|policies/detailed/acl)"
     r"|sys/(config/ui/headers|namespaces|quotas/rate-limit|quotas/lease-count|plugins/.*)|.*/certs(/detailed|/revoked)?|.*/eab|.*/detailed-metadata"
 )
-"""Lists of what the documentation says stays behind, of what is shown elsewhere too, and of what is copied here."""
+"""List endpoints that are not reported: they are documented as not copied, duplicate others, or are copied
+elsewhere."""
 
 
 async def copy_remaining(servers: Servers, only: Collection[str], mounts: Collection[str]) -> None:
-    """Call this after everything else. ``mounts``: those that were copied, and ``only`` if the user named them."""
+    """Copy the global settings, and report listable objects that no earlier step has read. Call this last.
+
+    ``mounts`` are the mounts that were copied. If ``only`` names mounts, only those are checked and no settings are
+    copied.
+    """
     if not only:
         for path in _SETTINGS[: 1 if servers.namespace else None]:
             with servers.noting(path):
@@ -31,36 +36,37 @@ async def copy_remaining(servers: Servers, only: Collection[str], mounts: Collec
             await _copy_headers(servers)
             with servers.noting("sys/audit"):
                 await _name_audit_devices(servers)
-    places = tuple(f"{mount}/" for mount in (only or [*mounts, "identity", "sys"]))
+    prefixes = tuple(f"{mount}/" for mount in (only or [*mounts, "identity", "sys"]))
     for path in (await servers.description()).lists():
-        if f"{path}/".startswith(places) and path not in servers.read and not _STAYS.fullmatch(path):
+        if f"{path}/".startswith(prefixes) and path not in servers.read and not _STAYS.fullmatch(path):
             with servers.noting(path):
                 await _name_missing(servers, path)
 
 
 async def _name_missing(servers: Servers, folder: str) -> None:
-    present = await servers.new.list(folder)
-    if missing := [name for name in await servers.old.list(folder) if name not in present]:
+    """Raise NotCopied if the old server lists names under ``folder`` that the new server lacks."""
+    existing = await servers.new.list(folder)
+    if missing := [name for name in await servers.old.list(folder) if name not in existing]:
         more = f" and {len(missing) - 3} more" if len(missing) > 3 else ""
         raise NotCopied(f"this command does not copy {', '.join(missing[:3])}{more}. Set them up again")
 
 
 async def _name_audit_devices(servers: Servers) -> None:
-    """Files and addresses for the audit log are those of a machine."""
+    """Raise NotCopied if the new server lacks audit devices. They are not copied, because they are host-specific."""
     if missing := (await servers.get("sys/audit")).keys() - (await servers.present("sys/audit")).keys():
         raise NotCopied(f"the new server has no audit devices at {', '.join(sorted(missing))}. Enable them again")
 
 
 async def _copy_cors(servers: Servers) -> None:
-    cors, present = await servers.get("sys/config/cors"), await servers.present("sys/config/cors")
-    usual = present.get("allowed_headers") or []  # each server adds its own
-    if set(cors.get("allowed_headers") or []) <= set(usual):
-        cors["allowed_headers"] = usual
+    cors, existing = await servers.get("sys/config/cors"), await servers.present("sys/config/cors")
+    target_headers = existing.get("allowed_headers") or []  # each server adds its own
+    if set(cors.get("allowed_headers") or []) <= set(target_headers):
+        cors["allowed_headers"] = target_headers
     await servers.update("sys/config/cors", cors)
 
 
 async def _copy_headers(servers: Servers) -> None:
-    """Headers of the web page, and those that audit devices record."""
+    """Copy the custom UI response headers, and the request headers that audit devices record."""
     for name in await servers.names("sys/config/ui/headers"):
         path = f"sys/config/ui/headers/{name}"
         with servers.noting(path):
@@ -69,8 +75,8 @@ async def _copy_headers(servers: Servers) -> None:
             if old != new:
                 await servers.send(path, {"values": old})
     path = "sys/config/auditing/request-headers"
-    present = (await servers.present(path)).get("headers") or {}
+    existing = (await servers.present(path)).get("headers") or {}
     for name, settings in ((await servers.get(path)).get("headers") or {}).items():
-        if settings != present.get(name):
+        if settings != existing.get(name):
             with servers.noting(f"{path}/{name}"):
-                await servers.put(f"{path}/{name}", settings, written=lambda shown: next(iter(shown.values())))
+                await servers.put(f"{path}/{name}", settings, written=lambda data: next(iter(data.values())))

@@ -1,7 +1,7 @@
-"""Copies second factors: their methods, the keys of people's apps, and the rules for which logins need one.
+"""Copies login MFA: methods, login enforcements, and the TOTP keys of users.
 
-Without its rule, a login would need only a password on the new server. So rules come before users and roles, and if one
-cannot be copied, auth methods stay behind.
+Without its enforcement, a login on the new server would need only a password. Enforcements are therefore copied before
+users and roles, and if one cannot be copied, no auth methods are.
 """
 
 from __future__ import annotations
@@ -19,23 +19,27 @@ _NEW_KEY = f"{_METHODS}/totp/admin-generate"
 _KEYS = "sys/mfa/totpkeys"  # in Vault's storage, by the ids of the method and of the entity
 _UNSET = "unset"
 _HIDDEN = {"duo": ("integration_key", "secret_key"), "okta": ("api_token",), "pingid": ("settings_file_base64",)}
-"""What servers do not show. With ``_UNSET`` instead, the service confirms no login."""
+"""Credentials that cannot be read, by method type. While they are placeholders, the provider approves no login."""
 _OWN_FIELDS = {
     "with_key_only": "it also applies to people without a key",
     "self_enrollment": "users without a key cannot set one up during their login",
 }
-"""The fields of enforcements that only Caveau has, and what happens on a server without them."""
+"""The enforcement fields that only Caveau has, with the consequence on a server that lacks them."""
 _NOT_SETTINGS = ("id", "mount_accessor", "name", "namespace_id", "namespace_path", "type")
 
 
 async def copy_second_factors(servers: Servers, auth_types: Collection[str]) -> None:
-    """Call this when the new server has the auth methods, entities and groups. ``auth_types``: what it has."""
+    """Copy MFA methods, login enforcements and TOTP keys.
+
+    The new server must already have the auth mounts, entities and groups. ``auth_types`` are the types of its auth
+    methods.
+    """
     with _required(servers, "identity/mfa"):
         methods = await servers.old.list(_METHODS)  # also those of the namespaces above
-        present = {_label(method): id for id, method in _own(servers, await servers.new.list(_METHODS))}
+        existing = {_label(method): id for id, method in _own(servers, await servers.new.list(_METHODS))}
         for id, method in _own(servers, methods):
             with servers.noting(f"{_METHODS}/{method['type']}/{id}"):
-                await _copy_method(servers, id, method, present.get(_label(method), ""))
+                await _copy_method(servers, id, method, existing.get(_label(method), ""))
         for name in await servers.names(_RULES):
             with _required(servers, f"{_RULES}/{name}"):
                 await _copy_rule(servers, name, auth_types)
@@ -46,7 +50,7 @@ async def copy_second_factors(servers: Servers, auth_types: Collection[str]) -> 
 
 @contextmanager
 def _required(servers: Servers, path: str) -> Iterator[None]:
-    """Let auth methods stay behind if the block cannot copy ``path``."""
+    """Report a failure to copy ``path`` in the block, and record it so that no auth methods are copied."""
     with servers.noting(path):
         try:
             yield
@@ -56,13 +60,13 @@ def _required(servers: Servers, path: str) -> Iterator[None]:
 
 
 def _own(servers: Servers, methods: Mapping[str, Data]) -> list[tuple[str, Data]]:
-    """Those that belong to this namespace, with their ids. Servers without namespaces may not name one."""
-    here = servers.namespace
-    return [(id, method) for id, method in methods.items() if method.get("namespace_path", here) == here]
+    """Return (ID, method) for the MFA methods of this namespace. Servers without namespaces may omit the field."""
+    namespace = servers.namespace
+    return [(id, method) for id, method in methods.items() if method.get("namespace_path", namespace) == namespace]
 
 
 def _label(method: Data) -> tuple[str, str]:
-    """What a method has in common on both servers: its name, or its settings if it has none."""
+    """Return the key that matches a method across servers: its type, and its name or, without one, its settings."""
     return method["type"], method["name"] or str(sorted(_settings(method).items()))
 
 
@@ -71,33 +75,38 @@ def _settings(method: Data) -> Data:
 
 
 async def _copy_method(servers: Servers, old_id: str, method: Data, new_id: str) -> None:
+    """Create an MFA method on the new server, or update the one with ``new_id``.
+
+    Write-only credentials are replaced by placeholders, and NotCopied is raised to tell the user to set them.
+    """
     kind, settings = method["type"], _settings(method)
-    hidden = _HIDDEN.get(kind, ())
+    write_only = _HIDDEN.get(kind, ())
     if new_id:
         servers.ids.add(old_id, new_id)
         path = f"{_METHODS}/{kind}/{new_id}"
         if differs(settings, await servers.present(path)):
-            if hidden:
-                raise NotCopied(f"its settings have changed. Write {path} again, with its {' and '.join(hidden)}")
+            if write_only:
+                raise NotCopied(f"its settings have changed. Write {path} again, with its {' and '.join(write_only)}")
             await servers.put(path, settings)
         return
     settings |= {"method_name": method["name"], "push_info": settings.pop("pushinfo", "")}
-    settings |= dict.fromkeys(hidden, _UNSET)
+    settings |= dict.fromkeys(write_only, _UNSET)
     if kind == "pingid":
         settings["settings_file_base64"] = _settings_file(settings)
-    made = (await servers.send(f"{_METHODS}/{kind}", settings))["method_id"]
-    path = f"{_METHODS}/{kind}/{made}"
+    created_id = (await servers.send(f"{_METHODS}/{kind}", settings))["method_id"]
+    path = f"{_METHODS}/{kind}/{created_id}"
     await servers.verify(path, _settings(method), await servers.present(path), partial(servers.new.delete, path))
-    servers.ids.add(old_id, made)
-    if hidden:
+    servers.ids.add(old_id, created_id)
+    if write_only:
         raise NotCopied(
-            f"servers do not show its {' and '.join(hidden)}. Write {_METHODS}/{kind}/{made} again with them. Until"
+            f"servers do not show its {' and '.join(write_only)}. Write {_METHODS}/{kind}/{created_id} again with "
+            "them. Until"
             " then, logins that need it are refused"
         )
 
 
 def _settings_file(settings: Mapping[str, object]) -> str:
-    """The file that PingID gives to its customers, without its secrets."""
+    """Build a base64 PingID settings file with placeholders for its secrets."""
     names = ("use_signature", "idp_url", "org_alias", "admin_url", "authenticator_url")
     values = {"use_base64_key": b64encode(bytes(32)).decode(), "token": _UNSET} | {
         name: settings[name] for name in names
@@ -106,7 +115,7 @@ def _settings_file(settings: Mapping[str, object]) -> str:
 
 
 async def _copy_rule(servers: Servers, name: str, auth_types: Collection[str]) -> None:
-    """Copy an enforcement, except for auth methods that the new server does not have."""
+    """Copy a login enforcement, omitting the auth methods that the new server lacks."""
     path = f"{_RULES}/{name}"
     old = await servers.old.read(path) or {}
     rule: Data = {
@@ -121,7 +130,7 @@ async def _copy_rule(servers: Servers, name: str, auth_types: Collection[str]) -
     if not rule["mfa_method_ids"]:
         raise NotCopied("the new server has none of its methods")
     if not any(value for name, value in rule.items() if name != "mfa_method_ids"):
-        return  # the new server has no such logins
+        return  # the enforcement applies to no login on the new server
     for field, consequence in _OWN_FIELDS.items():
         if not old.get(field):
             continue
@@ -135,21 +144,22 @@ async def _copy_rule(servers: Servers, name: str, auth_types: Collection[str]) -
     await servers.update(path, rule)
 
 
-async def _members(servers: Servers, kind: str, old: Collection[str]) -> list[str]:
-    """The new ids of entities or groups, except for those that were deleted."""
-    new = []
-    for id in old:
-        if found := await servers.old.read(f"identity/{kind}/id/{id}"):  # another one, if the entity was merged
-            if found["id"] not in servers.ids:
+async def _members(servers: Servers, kind: str, old_ids: Collection[str]) -> list[str]:
+    """Translate entity or group IDs to those of the new server, skipping deleted ones. Raises NotCopied if unmapped."""
+    new_ids = []
+    for id in old_ids:
+        # returns another ID if the entity was merged
+        if identity := await servers.old.read(f"identity/{kind}/id/{id}"):
+            if identity["id"] not in servers.ids:
                 raise NotCopied(
-                    f"the new server lacks the {kind} {found['name']}. Copy everything, not only some mounts"
+                    f"the new server lacks the {kind} {identity['name']}. Copy everything, not only some mounts"
                 )
-            new.append(servers.ids.renamed(found["id"]))
-    return new
+            new_ids.append(servers.ids.renamed(identity["id"]))
+    return new_ids
 
 
 async def _copy_keys(servers: Servers) -> None:
-    """People go on with the app that they have."""
+    """Copy the users' TOTP keys from raw storage, so that their authenticator apps keep working."""
     users = [(method, entity) for method in await servers.raw_names(_KEYS)
              for entity in await servers.raw_names(f"{_KEYS}/{method}") if method in servers.ids]  # fmt: skip
     if users and servers.known is not None and "key" not in servers.known.fields(_NEW_KEY):
@@ -160,5 +170,6 @@ async def _copy_keys(servers: Servers) -> None:
         if entity in servers.ids:
             key = (await servers.raw(f"{_KEYS}/{method}/{entity}"))["key"]
             ids = {"method_id": servers.ids.renamed(method), "entity_id": servers.ids.renamed(entity)}
-            if await servers.new.write(_NEW_KEY, {**ids, "key": key}):  # nothing if there is a key
+            # the response is empty if the entity already has a key
+            if await servers.new.write(_NEW_KEY, {**ids, "key": key}):
                 servers.written.append(_NEW_KEY)

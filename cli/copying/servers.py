@@ -1,4 +1,4 @@
-"""The old and the new server while data is copied, with the ids that differ between them."""
+"""Access to the old and the new server during a copy, and the mapping between their IDs."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ from . import dropped
 from .caveau_storage import folder_as_caveau, read_as_vault
 
 _UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
-_COUNTED = ("version", "modified")  # the server sets them itself, for policies
+_COUNTED = ("version", "modified")  # set by the server, for policies
 _OLD_NAMES = ("bound_cidrs", "explicit_max_ttl", "max_ttl", "num_uses", "period", "policies", "ttl")
-"""Servers show such a setting of a role also as ``token_...``. If both are written, the old name can lose its value."""
+"""Deprecated aliases of the ``token_*`` role fields. If both are written, the old name can lose its value."""
 
 Data = dict[str, Any]
 Written = Callable[[Data], Data]
-"""How an object is written that cannot be written as it is read."""
+"""Converts an object as it is read to the request body that writes it."""
 
 
 class NotCopied(Exception):
-    """Something cannot be copied. The message says why."""
+    """An object cannot be copied, or only in part. The message gives the reason."""
 
 
 class RestrictionLost(NotCopied):
@@ -52,12 +52,12 @@ class Mount(NamedTuple):
 
     @property
     def storage(self) -> str:
-        """Where its data is in Vault's storage."""
+        """The prefix of the mount's data in Vault's storage."""
         return f"{'auth' if self.kind.startswith('auth/') else 'logical'}/{self.uuid}"
 
 
 class Ids:
-    """The ids of mounts, entities, groups and issuers, which other data refers to, and what they are now."""
+    """Maps the old server's IDs (of mounts, entities, groups, issuers and so on) to those of the new server."""
 
     def __init__(self) -> None:
         self._new: dict[str, str] = {}
@@ -72,17 +72,20 @@ class Ids:
         return old in self._new
 
     def renamed(self, text: str) -> str:
-        """``text`` with the new ids."""
-        return self._pattern.sub(lambda found: self._new.get(found[0], found[0]), text)
+        """Return ``text`` with all known old IDs replaced by the new ones."""
+        return self._pattern.sub(lambda match: self._new.get(match[0], match[0]), text)
 
     def renamed_in(self, data: Data) -> Data:
-        """``data`` with the new ids, wherever they are."""
+        """Return a copy of ``data`` with all known old IDs replaced, in keys and values at any depth."""
         changed: Data = values.loads(self.renamed(values.wire(data)))
         return changed
 
 
 class Servers:
-    """A namespace on both servers. ``written``, ``problems`` and ``missing_rules`` are shared by all namespaces."""
+    """One namespace on the old and the new server, and the state of the copy.
+
+    ``ids``, ``written``, ``problems`` and ``missing_enforcements`` are shared by all namespaces.
+    """
 
     def __init__(
         self, old: HttpApi, new: HttpApi, *, allow_lost_restrictions: bool = False,
@@ -95,18 +98,18 @@ class Servers:
         self.may_export = may_export
         self.ids = Ids()
         self.written: list[str] = []
-        self.read: set[str] = set()  # what was asked of the old server in this namespace
+        self.read: set[str] = set()  # paths read from the old server in this namespace
         self.problems: list[str] = []
         self.missing_rules: list[str] = []
-        """Paths of rules for second factors that could not be copied. Without them, no auth methods are copied."""
+        """Paths of MFA login enforcements that could not be copied. If there are any, no auth methods are copied."""
         self.missing_denials: list[str] = []
-        """Paths of restricting policies that could not be copied. Without them, no auth methods are copied."""
+        """Paths of restricting policies that could not be copied. If there are any, no auth methods are copied."""
         self._description: Description | None = None
-        self.known: Description | None = None  # what the new server has, once its mounts are there
+        self.known: Description | None = None  # the new server's API, loaded after its mounts are created
         self._storage: tuple[str, bool] | None = None
 
     def inside(self, namespace: str) -> Servers:
-        """The same servers, in a namespace below this one."""
+        """Return a ServerPair for the child namespace ``namespace``."""
         path = f"{self.namespace}{namespace.strip('/')}/"
         child = Servers(self.old.inside(path), self.new.inside(path))
         child.ids, child.written, child.problems = self.ids, self.written, self.problems
@@ -121,35 +124,40 @@ class Servers:
     # -- reading and writing -----------------------------------------------------------------------
 
     async def description(self) -> Description:
-        """What the old server has."""
+        """Return the old server's OpenAPI description, which is fetched once."""
         self._description = self._description or Description(await self.old.openapi())
         return self._description
 
     async def names(self, folder: str) -> list[str]:
-        """What a folder of the old server lists."""
+        """List the keys under ``folder`` on the old server."""
         self.read.add(folder)
         return list(await self.old.list(folder))
 
     async def below(self, folder: str) -> AsyncIterator[str]:
-        """The paths of all objects in a folder of the old server, and in those below it."""
+        """Yield the paths of all objects under ``folder`` on the old server, recursively."""
         self.read.add(folder)
         async for name in names(self.old, folder):
             yield f"{folder}/{name}"
 
     async def get(self, path: str) -> Data:
-        """What the old server has, with the new ids. ``{}`` if there is nothing."""
+        """Read an object from the old server, with its IDs translated, or return ``{}`` if it does not exist.
+
+        Server-managed fields and the deprecated aliases of ``token_*`` fields are removed.
+        """
         self.read.add(path)
-        found = self.ids.renamed_in(await Plain(self.old, path).read() or {})
-        return {name: value for name, value in found.items()
-                if name not in _COUNTED and not (name in _OLD_NAMES and f"token_{name}" in found)}  # fmt: skip
+        data = self.ids.renamed_in(await Plain(self.old, path).read() or {})
+        return {name: value for name, value in data.items()
+                if name not in _COUNTED and not (name in _OLD_NAMES and f"token_{name}" in data)}  # fmt: skip
 
     async def present(self, path: str) -> Data:
-        """What the new server has. ``{}`` if there is nothing."""
+        """Read an object from the new server, or return ``{}`` if it does not exist."""
         return await Plain(self.new, path).read() or {}
 
     async def send(self, path: str, data: Data) -> Data:
-        """Write to the new server without reading back: a command, or data that it stores as it is, such as a secret.
-        Returns the data of its response."""
+        """Write to the new server without verification, and return the response data.
+
+        Use this for actions, and for data that is stored verbatim, such as secrets.
+        """
         response, _ = await self.new.send(path, data)
         self.written.append(path)
         return response
@@ -159,13 +167,14 @@ class Servers:
     ) -> None:
         """Write an object to the new server, read it back, and report the fields that the server dropped.
 
-        ``shown_at``: where to read it, if not at ``path``. ``hidden``: more fields, which servers never show.
-        ``written`` converts what the server shows to the form of ``data``. Raises RestrictionLost, and leaves the
-        object as it was, if the server would not keep one of its restrictions."""
+        ``read_path`` is where to read it, if not at ``path``. ``write_only`` has extra fields that cannot be read back.
+        ``to_request`` converts a read response to the form of ``data``. Raises RestrictionLost, and leaves the object
+        as it was, if the server would not keep one of its restrictions.
+        """
 
         async def read() -> Data:
-            shown = await self.present(shown_at or path)
-            return written(shown) if shown else {}
+            actual = await self.present(shown_at or path)
+            return written(actual) if actual else {}
 
         before, body = await read(), data | (hidden or {})
         if target_fields := dropped.described_fields(self.known, path, data):
@@ -184,12 +193,16 @@ class Servers:
         await self.verify(path, data, await read(), undo)
 
     async def verify(
-        self, path: str, data: Data, shown: Data, undo: Callable[[], Awaitable[None]] | None = None
+        self, path: str, data: Data, actual: Data, undo: Callable[[], Awaitable[None]] | None = None
     ) -> None:
-        """Report the fields of ``data`` that were dropped, given what the new server has ``shown`` after the write. If
-        one of them is a restriction, call ``undo`` and raise RestrictionLost."""
+        """Report the fields of ``data`` that were dropped, given the ``actual`` object that was read back after a
+        write.
+
+        If one of them is a restriction, call ``undo`` and raise RestrictionLost, unless there is no ``undo`` or lost
+        restrictions are allowed.
+        """
         target_fields = dropped.described_fields(self.known, path, data)
-        lost = dropped.unknown(self._in_effect(path, data), shown, target_fields) | dropped.not_applied(data, shown)
+        lost = dropped.unknown(self._in_effect(path, data), actual, target_fields) | dropped.not_applied(data, actual)
         restrictions = {name for name in lost if dropped.is_restriction(name, data[name])}
         note = ""
         if restrictions and undo is not None and not self.allow_lost_restrictions:
@@ -205,31 +218,36 @@ class Servers:
             self.report(path, f"the new server dropped {', '.join(sorted(others))}")
 
     def _in_effect(self, path: str, data: Data) -> Data:
+        """Return the settings in ``data`` whose loss would matter, according to the old server's schema."""
         return dropped.settings_in_effect(data, dropped.described_fields(self._description, path, data))
 
     async def update(self, path: str, data: Data, shown_at: str = "") -> None:
-        """Write ``data`` unless the new server already has it. ``shown_at``: where to read it, if not at ``path``."""
+        """Write and verify ``data`` unless the new server already has it at ``read_path`` (by default, ``path``)."""
         if differs(data, await self.present(shown_at or path)):
             await self.put(path, data, shown_at=shown_at)
 
-    async def copy(self, path: str, written: Written = lambda data: data) -> None:
-        """Copy an object."""
+    async def copy(self, path: str, to_request: Written = lambda data: data) -> None:
+        """Copy the object at ``path`` if it is missing or differs. ``to_request`` converts a response to a request
+        body.
+        """
         if data := await self.get(path):
-            present = await self.present(path)
-            if not present or differs(written(data), written(present)):
-                await self.put(path, written(data), written=written)
+            existing = await self.present(path)
+            if not existing or differs(to_request(data), to_request(existing)):
+                await self.put(path, to_request(data), written=to_request)
 
     async def raw(self, path: str) -> Data:
-        """What the old server's storage has at ``path``: with passwords and keys, which no other endpoint shows.
-        ``path`` is that of Vault's storage. ``{}`` if there is nothing. Raises NotCopied if the server does not show
-        its storage."""
-        root = self.old.inside("")  # no other namespace has sys/raw
+        """Read an entry from the old server's storage through ``sys/raw``, or return ``{}`` if it does not exist.
+
+        This exposes the passwords and keys that no other endpoint returns. ``path`` and the result use Vault's storage
+        layout. Raises NotCopied if the raw endpoint is disabled.
+        """
+        root = self.old.inside("")  # only the root namespace has sys/raw
         self._storage = self._storage or await self._find_storage(root)
-        folder, is_caveau = self._storage
+        prefix, is_caveau = self._storage
 
         async def stored(path: str) -> Data:
-            found = await root.read(f"{folder}/{path}") or {}
-            value: Data = values.loads(found["value"]) if "value" in found else {}
+            entry = await root.read(f"{prefix}/{path}") or {}
+            value: Data = values.loads(entry["value"]) if "value" in entry else {}
             return value
 
         if is_caveau:
@@ -239,22 +257,22 @@ class Servers:
         return data
 
     async def raw_names(self, path: str) -> list[str]:
-        """What a folder of Vault's storage lists. Raises NotCopied if the old server does not show its storage."""
+        """List the names under a path of Vault's storage layout. Raises NotCopied if the raw endpoint is disabled."""
         root = self.old.inside("")
         self._storage = self._storage or await self._find_storage(root)
-        folder, is_caveau = self._storage
-        if not (found := await root.list(f"{folder}/{folder_as_caveau(path) if is_caveau else path}")):
+        prefix, is_caveau = self._storage
+        if not (entries := await root.list(f"{prefix}/{folder_as_caveau(path) if is_caveau else path}")):
             await _check_raw(root)
-        return [name.rstrip("/") for name in found]
+        return [name.rstrip("/") for name in entries]
 
     async def _find_storage(self, root: HttpApi) -> tuple[str, bool]:
-        """Where ``sys/raw`` has the data of this namespace, and whether the old server is a Caveau."""
+        """Return the ``sys/raw`` prefix of this namespace's data, and whether the old server is Caveau."""
         is_caveau = "root/" in await root.list("sys/raw/namespaces")  # the root namespace is stored like all others
         if not self.namespace:
             return "sys/raw/namespaces/root" if is_caveau else "sys/raw", is_caveau
         parent, _, name = self.namespace.rstrip("/").rpartition("/")
-        found = await self.old.inside(f"{parent}/" if parent else "").read(f"sys/namespaces/{name}") or {}
-        return f"sys/raw/namespaces/{found.get('id' if is_caveau else 'uuid')}", is_caveau
+        entry = await self.old.inside(f"{parent}/" if parent else "").read(f"sys/namespaces/{name}") or {}
+        return f"sys/raw/namespaces/{entry.get('id' if is_caveau else 'uuid')}", is_caveau
 
     # -- progress ----------------------------------------------------------------------------------
 
@@ -264,27 +282,29 @@ class Servers:
 
     @contextmanager
     def noting(self, path: str) -> Iterator[None]:
-        """Go on after the block if a server refuses something in it, and note why ``path`` was not copied."""
+        """Record an API error or NotCopied raised in the block as a problem of ``path``, and continue after the
+        block.
+        """
         try:
             yield
         except (Refused, NotCopied) as e:
-            if isinstance(e, Refused) and not e.status:  # there was no answer, so there will be none for others
+            if isinstance(e, Refused) and not e.status:  # there was no response, so further requests would fail too
                 raise
             self.report(path, str(e))
-        except KeyError as e:  # for example because it was deleted a moment ago
+        except KeyError as e:  # e.g. the object was deleted after it was listed
             self.report(path, f"the answer of the server lacks {e}")
 
     @contextmanager
-    def step(self, what: str) -> Iterator[None]:
-        """Print how much was written in the block, if anything was."""
+    def step(self, label: str) -> Iterator[None]:
+        """Run a step of the copy: record its errors under ``label``, and print the number of writes, if any."""
         before = len(self.written)
-        with self.noting(what):
+        with self.noting(label):
             yield
         if written := len(self.written) - before:
-            print(f"{self.namespace}{what}: {written} written", flush=True)
+            print(f"{self.namespace}{label}: {written} written", flush=True)
 
     async def each(self, copy: Callable[[str], Awaitable[None]], paths: AsyncIterator[str]) -> None:
-        """Call ``copy`` for all ``paths``, several at the same time."""
+        """Call ``copy`` for all ``paths`` with bounded concurrency, and record each failure as a problem."""
         slots = asyncio.Semaphore(AT_ONCE)
 
         async def attempt(path: str) -> None:
@@ -304,10 +324,11 @@ class Servers:
 
 
 async def _check_raw(root: HttpApi) -> None:
+    """Raise NotCopied if the ``sys/raw`` endpoint is not enabled on the server."""
     if not await root.list("sys/raw/core") and not await root.list("sys/raw/namespaces"):
         raise NotCopied("the old server needs raw_storage_endpoint = true in its configuration")
 
 
-def differs(data: Data, present: Data) -> bool:
-    """Whether ``data`` has to be written where ``present`` is."""
-    return not present or any(not same(value, present.get(name)) for name, value in data.items())
+def differs(data: Data, existing: Data) -> bool:
+    """Return whether ``existing`` is empty, or differs from ``data`` in any field of ``data``."""
+    return not existing or any(not same(value, existing.get(name)) for name, value in data.items())

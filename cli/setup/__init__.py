@@ -1,6 +1,6 @@
-"""``caveau setup``: a server for a home, with one command.
+"""``caveau setup``: installs a home server with one command.
 
-``site`` has the places and names of the server. ``configuration`` writes its configuration and its first contents,
-``program`` puts the program where the service can use it, and ``service`` runs it. ``keys`` creates what people have to
-keep. ``command`` does all this in order, and ``undo`` takes it back.
+``site`` defines the server's paths and host names. ``configuration`` writes its configuration and initial contents,
+``installation`` puts Caveau where the service can use it, and ``service`` runs it. ``first_login`` and ``report``
+create and show the credentials. ``command`` runs these steps in order, and ``undo`` reverts them.
 """

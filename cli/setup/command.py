@@ -1,4 +1,4 @@
-"""``caveau setup``: from an installed program to a server that looks after itself."""
+"""``caveau setup``: install, configure and start a server with auto-unseal, TLS and daily snapshots."""
 
 from __future__ import annotations
 
@@ -39,6 +39,7 @@ _FLAGS = (
 
 
 def setup(run: Invocation) -> int:
+    """Set up a server on this machine or, with ``-undo``, remove it."""
     site = Site.of(run.flags)
     try:
         if run.flags.on("undo"):
@@ -53,7 +54,7 @@ def setup(run: Invocation) -> int:
 
 
 def confirmed(run: Invocation) -> bool:
-    """Ask whether to go on with what was shown. Raises CommandError if nobody can answer."""
+    """Ask the user to confirm the plan, unless ``-yes`` is set. Raises CommandError if stdin is not a terminal."""
     if run.flags.on("yes"):
         return True
     if not sys.stdin.isatty():
@@ -62,22 +63,26 @@ def confirmed(run: Invocation) -> bool:
 
 
 def _setup(run: Invocation, site: Site) -> int:
-    server = service(site)
+    """Show the plan and, once it is confirmed, install, configure and start the server.
+
+    This is idempotent: running it again resumes an interrupted setup or upgrades the server.
+    """
+    runner = service(site)
     if site.system:
         os.umask(0o022)  # the service and other users read most files; those with keys have modes of their own
     plan.check(site)
     snapshot = Path(run.flags.text("restore")) if run.flags.text("restore") else None
     complete = configuration.is_ours(site) and not site.password.exists()
-    lost = complete and not (site.data.exists() and any(site.data.iterdir()))
-    if lost and not snapshot:
+    data_lost = complete and not (site.data.exists() and any(site.data.iterdir()))
+    if data_lost and not snapshot:
         raise CommandError(f"The data of the server is not in {site.data}: put it back, or begin with a snapshot, with "
                            "-restore=FILE", 1)  # fmt: skip
-    if complete and snapshot and not lost:
+    if complete and snapshot and not data_lost:
         raise CommandError("There is a server already. Log in, and restore with: caveau operator raft snapshot restore "
                            "-force FILE\nIf nobody can log in: caveau setup -new-password", 1)  # fmt: skip
     if snapshot and not snapshot.is_file():
         raise CommandError(f"-restore: there is no file {snapshot}", 1)
-    print(plan.text(site, server, snapshot), flush=True)  # before what goes to standard error
+    print(plan.text(site, runner, snapshot), flush=True)  # flush so that the plan precedes messages on standard error
     if run.flags.on("new-password"):
         print("\nThe user admin gets a new password. Their authenticator is removed, and their sessions are revoked.",
               flush=True)  # fmt: skip
@@ -87,41 +92,42 @@ def _setup(run: Invocation, site: Site) -> int:
         _ask_unseal_key(run, site)
     changed = program.install() if site.system else False
     configuration.write(site)
-    if lost:  # its configuration and its key were put back from a backup
+    if data_lost:  # the configuration and the key were restored from a backup
         configuration.write_secret(site, site.password, configuration.new_password())
     if snapshot and site.password.exists():
         _try_unseal_key(site, snapshot)
     if run.flags.on("new-password"):
         configuration.write_secret(site, site.password, configuration.new_password())
-    here = Server(site)
+    local_server = Server(site)
     print("\nThe server starts ...", file=sys.stderr)
-    server.start(again=changed or lost)
+    runner.start(again=changed or data_lost)
     try:
-        here.wait(server)
-        if here.version() != __version__:  # upgraded in its folder, while the server ran
-            server.start(again=True)
-            here.wait(server)
+        local_server.wait(runner)
+        if local_server.version() != __version__:  # upgraded in place while the server was running
+            runner.start(again=True)
+            local_server.wait(runner)
         if site.system:
             program.remove_old()
         if site.password.exists():
-            _first_login(run, site, here, server, snapshot)
-        write_private(site.authority, here.authority(), 0o644)
-        here.wait(server, site.authority)
+            _first_login(run, site, local_server, runner, snapshot)
+        write_private(site.authority, local_server.authority(), 0o644)
+        local_server.wait(runner, site.authority)
     finally:
-        server.finish()
+        runner.finish()
     if site.system:
-        report.PROFILE.write_text(f"{report.settings(site, here)}\n")
-    print(report.next_steps(site, here, server))
+        report.PROFILE.write_text(f"{report.settings(site, local_server)}\n")
+    print(report.next_steps(site, local_server, runner))
     return 0
 
 
 def _ask_unseal_key(run: Invocation, site: Site) -> None:
+    """Read the unseal key from a prompt or standard input, and save it. Raises CommandError if it is malformed."""
     if sys.stdin.isatty():
         key = run.prompt("Unseal key of the server (will be hidden): ", lambda reason: reason)
     else:
         key = sys.stdin.readline()
     key = key.strip()
-    if len(key) != 64 or not all(each in "0123456789abcdefABCDEF" for each in key):
+    if len(key) != 64 or not all(char in "0123456789abcdefABCDEF" for char in key):
         raise CommandError(
             f"{site.unseal_key} is missing: give the setup the unseal key, with 64 digits and letters from a to f",
             1,
@@ -130,16 +136,18 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
 
 
 def _try_unseal_key(site: Site, snapshot: Path) -> None:
-    """Read the snapshot with the unseal key before the new server begins with it, and could not get another one. Raises
-    CommandError."""
+    """Check that the unseal key opens the snapshot. Raises CommandError if it does not.
+
+    This must happen before the server first starts, because it cannot switch to another key afterwards.
+    """
     from ...framework.errors import CaveauError
     from ...server.config import load
     from ...server.process.parts import make_seal
     from ...server.snapshots.opened import opened
 
     async def read() -> None:
-        async with opened(snapshot) as found:
-            await found.unseal(await asyncio.to_thread(lambda: make_seal(load([str(site.file)]))), ())
+        async with opened(snapshot) as opened_snapshot:
+            await opened_snapshot.unseal(await asyncio.to_thread(lambda: make_seal(load([str(site.file)]))), ())
 
     try:
         asyncio.run(read())
@@ -149,33 +157,37 @@ def _try_unseal_key(site: Site, snapshot: Path) -> None:
         raise CommandError(f"{snapshot} cannot be opened with this unseal key: {error}", 1) from None
 
 
-def _first_login(run: Invocation, site: Site, here: Server, server: Service, snapshot: Path | None) -> None:
-    """Create what people have to keep, and show it. Nothing of this is repeated when it is complete."""
+def _first_login(run: Invocation, site: Site, local_server: Server, runner: Service, snapshot: Path | None) -> None:
+    """Finish the setup with the saved admin password, and then delete the password file so that this runs once.
+
+    Restores the snapshot if there is one. Otherwise shows the credentials and the recovery key, after resetting the
+    admin's access if the password does not work.
+    """
     password = site.password.read_text()
-    known = here.log_in(password)
+    logged_in = local_server.log_in(password)
     if snapshot:
-        if known:  # else it is restored already, with other passwords
-            here.restore(snapshot)
-            server.start(again=True)  # so that it gets a certificate from the restored authority at once
-            here.wait(server)
+        if logged_in:  # otherwise the snapshot is already restored, with its own passwords
+            local_server.restore(snapshot)
+            runner.start(again=True)  # restart to get a certificate from the restored CA immediately
+            local_server.wait(runner)
         print("\nThe server has the contents of the snapshot. Passwords and recovery keys are those of that time.")
-    elif known:
-        here.recovery_key(lambda key: report.keep(run, site, here, password, key, []))
-        here.log_out()
+    elif logged_in:
+        local_server.recovery_key(lambda key: report.keep(run, site, local_server, password, key, []))
+        local_server.log_out()
     else:
-        _recover(run, site, here, server, password)
+        _recover(run, site, local_server, runner, password)
     site.password.unlink()
 
 
-def _recover(run: Invocation, site: Site, here: Server, server: Service, password: str) -> None:
+def _recover(run: Invocation, site: Site, local_server: Server, runner: Service, password: str) -> None:
     """Set the administrator's password, remove their authenticator, and revoke their sessions."""
-    with recovery.password_reset(site, here, server):
-        if not here.has("auth/userpass/users/admin"):
-            raise CommandError(f"The server has no administrator.\n{server.problem()}")
-        totp_urls = here.reset_second_factor()
-        if not here.admin_policy_works():  # it was deleted or changed
-            recovery.repeat("policy", site, here, server)
-        here.recovery_key(lambda key: report.keep(run, site, here, password, key, totp_urls))
+    with recovery.password_reset(site, local_server, runner):
+        if not local_server.has("auth/userpass/users/admin"):
+            raise CommandError(f"The server has no administrator.\n{runner.problem()}")
+        totp_urls = local_server.reset_second_factor()
+        if not local_server.admin_policy_works():  # it was deleted or changed
+            recovery.repeat("policy", site, local_server, runner)
+        local_server.recovery_key(lambda key: report.keep(run, site, local_server, password, key, totp_urls))
     print("\nThe sessions of admin were revoked, and any previous authenticator and recovery codes no longer work.")
     if totp_urls:
         print("A login enforcement requires a second factor: add the new authenticator key to your app.")

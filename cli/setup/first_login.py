@@ -1,4 +1,4 @@
-"""Logs in to the new server once, and creates what people have to keep."""
+"""A client for the new server, with which setup logs in once and creates the recovery key."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ from ..transport import TLS, parse_address
 from .service import Service
 from .site import Site
 
-_PATIENCE = 180.0  # seconds: the first start on a slow machine
+_PATIENCE = 180.0  # long enough for the first start on a slow machine
 
 
 class Server:
-    """The server with the configuration of ``site``, which may have been changed. Raises CommandError."""
+    """A client for the server on this machine, configured from the site's current configuration file.
+
+    Raises CommandError if that file is invalid.
+    """
 
     def __init__(self, site: Site) -> None:
         from ...server.config import ConfigError, check, load
@@ -30,20 +33,23 @@ class Server:
         listener = config.listeners[0]
         scheme = "http" if listener.tls_disable else "https"
         local = f"{scheme}://127.0.0.1:{listener.address.rpartition(':')[2]}"
-        # root may read the server's own certificate: nobody else can answer in its place
+        # Root can read the server's own certificate. Pinning it prevents another process from impersonating the server.
         self._client = Client(Settings(parse_address(local), TLS(ca_cert=listener.tls_cert_file)))
         self.local, self.address = local, config.api_addr
         self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
 
-    def wait(self, service: Service, authority: Path | None = None) -> None:
-        """Wait until the server is unsealed, and has its first contents and its certificate; with ``authority``, until
-        clients that trust this certificate accept it."""
+    def wait(self, service: Service, ca_file: Path | None = None) -> None:
+        """Wait until the server is unsealed, self-initialized and has its final certificate.
+
+        With ``ca_file``, also wait until that CA verifies the certificate. Raises CommandError if the service stops or
+        the timeout expires.
+        """
         from ...server.certificates.pair import Pair
 
         client = self._client
-        if authority and authority.read_bytes():
-            client = client.with_(tls=TLS(ca_cert=str(authority)))
-        ends = time.monotonic() + _PATIENCE
+        if ca_file and ca_file.read_bytes():
+            client = client.with_(tls=TLS(ca_cert=str(ca_file)))
+        deadline = time.monotonic() + _PATIENCE
         while True:
             pair = Pair.read(self._certificate) if self._certificate else None
             problem = "it has no certificate yet"
@@ -53,24 +59,24 @@ class Server:
                     return
                 except ClientError as error:
                     problem = str(error)
-            if not service.runs() or time.monotonic() > ends:
+            if not service.runs() or time.monotonic() > deadline:
                 raise CommandError(f"The server does not work: {problem}\n{service.problem()}")
             time.sleep(0.2)
 
     def version(self) -> str:
-        """The version of Caveau that runs; empty if it is too old to tell."""
+        """Return the version of the running server, or "" if it is too old to report one."""
         return str(self._ask("GET", "sys/health").get("caveau_version", ""))
 
     def log_in(self, password: str) -> bool:
-        """Log in as the first administrator. Returns False if the password is wrong, or is not enough."""
+        """Log in as ``admin``. Returns False if the password is wrong or MFA is required."""
         try:
-            answer = self._client.write("auth/userpass/login/admin", {"password": password}) or {}
+            response = self._client.write("auth/userpass/login/admin", {"password": password}) or {}
         except APIError as error:
             if error.status in (400, 403):
                 return False
             raise
-        self._client = self._client.with_(token=answer["auth"]["client_token"])
-        return bool(answer["auth"]["client_token"])
+        self._client = self._client.with_(token=response["auth"]["client_token"])
+        return bool(response["auth"]["client_token"])
 
     @contextmanager
     def using(self, token: str) -> Iterator[None]:
@@ -85,6 +91,7 @@ class Server:
         self.log_out()
 
     def has(self, path: str) -> bool:
+        """Return whether reading the API path returns a value."""
         return self._client.read(path) is not None
 
     def reset_second_factor(self) -> list[str]:
@@ -98,9 +105,9 @@ class Server:
         return [key["url"] for key in reset["new_keys"]]
 
     def admin_policy_works(self) -> bool:
-        """Whether the policy ``admin`` still allows administration."""
-        wanted = {"policies": ["admin"], "no_default_policy": True, "ttl": "1m"}  # revoked with its parent
-        token = (self._client.write("auth/token/create", wanted) or {})["auth"]["client_token"]
+        """Return whether the ``admin`` policy still grants administrative access, by testing it with a child token."""
+        body = {"policies": ["admin"], "no_default_policy": True, "ttl": "1m"}  # revoked with its parent
+        token = (self._client.write("auth/token/create", body) or {})["auth"]["client_token"]
         try:
             self._client.with_(token=token).request("GET", "sys/rotate/recovery/init")
         except APIError as error:
@@ -113,25 +120,30 @@ class Server:
         self._client.write("auth/token/revoke-self", {})
 
     def restore(self, snapshot: Path) -> None:
+        """Force-restore a snapshot file on the server."""
         with snapshot.open("rb") as content:
             self._client.upload("sys/storage/raft/snapshot-force", content)
 
     def authority(self) -> bytes:
-        """The certificate of the authority that issues the server's, in PEM; empty if there is none."""
-        ends = time.monotonic() + _PATIENCE
+        """Return the PEM certificate of the CA that issues the server's certificate, or empty bytes if there is
+        none.
+        """
+        deadline = time.monotonic() + _PATIENCE
         while True:
             try:
                 return self._client.request("GET", "pki/ca/pem").body
             except APIError:
                 return b""
-            except ClientError:  # after a restore, the server may be changing its certificate just now
-                if time.monotonic() > ends:
+            except ClientError:  # after a restore, the server may be replacing its certificate
+                if time.monotonic() > deadline:
                     raise
             time.sleep(0.2)
 
     def recovery_key(self, show: Callable[[str], None]) -> None:
-        """Create the recovery key, and ``show`` it; ``""`` if there is one already. It is valid only after that, so
-        that nobody ends without it."""
+        """Create the recovery key and pass it to ``show``, or pass "" if one already exists.
+
+        The key is activated only after ``show`` returns, so the server never has a key that the user has not seen.
+        """
         path = "sys/rotate/recovery"
         status = self._ask("GET", f"{path}/init")
         if status["started"]:
@@ -139,11 +151,11 @@ class Server:
         if status["required"]:
             show("")
             return
-        wanted = {"secret_shares": 1, "secret_threshold": 1, "require_verification": True}
-        made = self._ask("POST", f"{path}/init", wanted)
-        (key,) = made["keys_base64"]
+        body = {"secret_shares": 1, "secret_threshold": 1, "require_verification": True}
+        rotation = self._ask("POST", f"{path}/init", body)
+        (key,) = rotation["keys_base64"]
         show(key)
-        self._ask("POST", f"{path}/verify", {"key": key, "nonce": made["verification_nonce"]})
+        self._ask("POST", f"{path}/verify", {"key": key, "nonce": rotation["verification_nonce"]})
 
     def _ask(self, method: str, path: str, body: Any = None) -> dict[str, Any]:
         return self._client.answer(method, path, body=body)

@@ -1,4 +1,4 @@
-"""What the setup will do, and what stands in its way."""
+"""Checks the preconditions of the setup, and describes what it will do."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .site import Site, is_taken
 
 
 def check(site: Site) -> None:
-    """Raise CommandError if something else is where the server is to be."""
+    """Raise CommandError if the installation is unusable, or if another server's files or ports are in the way."""
     if site.system:
         program.check()
     if configuration.is_ours(site):
@@ -24,28 +24,35 @@ def check(site: Site) -> None:
     if site.data.exists() and any(site.data.iterdir()):
         raise CommandError(f"{site.data} has the data of a server, but its configuration {site.file} is missing: put "
                            "it back, with its key, or move the data away", 1)  # fmt: skip
-    for port in (site.port, site.port + 1):  # the second is for other nodes
+    for port in (site.port, site.port + 1):  # the second is the cluster port
         if is_taken(port):
             raise CommandError(f"Port {port} is in use by {_user_of(port)}: stop that, or choose another port, such as "
                                "-port=8300", 1)  # fmt: skip
 
 
 def _user_of(port: int) -> str:
+    """Describe the process that listens on ``port``, for an error message."""
     import psutil
 
     with contextlib.suppress(psutil.Error):
-        for each in psutil.net_connections("tcp"):
-            if each.status == psutil.CONN_LISTEN and each.laddr and each.laddr.port == port and each.pid:
-                return f"{psutil.Process(each.pid).name()} (process {each.pid})"
+        for connection in psutil.net_connections("tcp"):
+            if (
+                connection.status == psutil.CONN_LISTEN
+                and connection.laddr
+                and connection.laddr.port == port
+                and connection.pid
+            ):
+                return f"{psutil.Process(connection.pid).name()} (process {connection.pid})"
     return "another program"
 
 
-def text(site: Site, server: Service, snapshot: Path | None) -> str:
+def text(site: Site, runner: Service, snapshot: Path | None) -> str:
+    """Return the summary of what the setup will install, which is shown before the confirmation."""
     rows = [
         ("Configuration", f"{site.file}"),
         ("Unseal key", f"{site.unseal_key}, with which the server unseals itself"),
         ("Data", f"{site.state}, with a snapshot every day" + (f"; begins with {snapshot}" if snapshot else "")),
-        ("Service", server.about),
+        ("Service", runner.about),
         ("Address", f"{site.address}, with a certificate of its own"),
         ("Administrator", "admin, with a password that is shown at the end" if not snapshot else "as in the snapshot"),
     ]
@@ -54,7 +61,7 @@ def text(site: Site, server: Service, snapshot: Path | None) -> str:
         rows.insert(0, ("Program", f"{program.LINK}{copied}"))
     if configuration.is_ours(site):
         rows[-2:] = []
-        head = "There is a server of this command already. What is missing will be added, and nothing is deleted:"
+        heading = "There is a server of this command already. What is missing will be added, and nothing is deleted:"
     else:
-        head = "This sets up a server:"
-    return f"{head}\n\n" + "\n".join(f"  {name:<15}{what}" for name, what in rows)
+        heading = "This sets up a server:"
+    return f"{heading}\n\n" + "\n".join(f"  {name:<15}{description}" for name, description in rows)

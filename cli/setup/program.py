@@ -1,7 +1,7 @@
-"""Puts the program where the service can use it: it cannot see home directories, and only root may change it.
+"""Installs Caveau where the system service can use it: outside home directories, and writable only by root.
 
-An installation in such a place is used as it is. Any other is copied, as it is then: the libraries that Caveau needs,
-and plugins with theirs. Each copy has its own folder, so that a running server keeps its modules until its restart.
+An installation in such a location is used in place. Any other is copied, with the libraries that Caveau and its plugins
+need. Each copy has its own directory, so that a running server keeps its modules until it restarts.
 """
 
 from __future__ import annotations
@@ -40,34 +40,36 @@ def check() -> None:
 
 
 def install() -> bool:
-    """Let ``LINK`` start this version of the program. Returns whether it was another one before. Raises CommandError
-    and OSError."""
+    """Point the ``caveau`` symlink at this installation, or at a copy if necessary. Return whether it changed.
+
+    Raises CommandError if another binary is in the way, and OSError if a file operation fails.
+    """
     if LINK.exists() and not LINK.is_symlink() and script() != LINK:
         raise CommandError(f"{LINK} is another program: move it away first")
     target = script() if is_usable() else _copy()
     if target == LINK or (LINK.is_symlink() and LINK.readlink() == target):
         return False
-    fresh = LINK.with_name(".caveau.new")
-    fresh.unlink(missing_ok=True)
-    fresh.symlink_to(target)
-    fresh.replace(LINK)
+    new_link = LINK.with_name(".caveau.new")
+    new_link.unlink(missing_ok=True)
+    new_link.symlink_to(target)
+    new_link.replace(LINK)
     return True
 
 
 def is_usable() -> bool:
-    """Whether the service can use this installation where it is."""
-    places = Path(sys.prefix).resolve(), _PACKAGE
+    """Return whether the service can use this installation in place, without a copy."""
+    locations = Path(sys.prefix).resolve(), _PACKAGE
     if Path(sys.prefix) not in _PACKAGE.parents and _PACKAGE.parent != Path(sysconfig.get_path("purelib")).resolve():
         return False  # a checkout, whose files change under a running server
-    return not any(_hidden(place) or _open(place) for place in places)
+    return not any(_hidden(location) or _open(location) for location in locations)
 
 
 def remove_old() -> None:
     """Delete the copies that are no longer used."""
     used = LINK.resolve()
-    for folder in COPIES.glob("*"):
-        if folder not in used.parents:
-            shutil.rmtree(folder)
+    for directory in COPIES.glob("*"):
+        if directory not in used.parents:
+            shutil.rmtree(directory)
 
 
 def remove() -> None:
@@ -78,101 +80,117 @@ def remove() -> None:
 
 
 def script() -> Path:
-    """The program of this installation."""
+    """Return the path of this installation's ``caveau`` executable."""
     return Path(sysconfig.get_path("scripts"), "caveau")
 
 
-def _hidden(place: Path) -> bool:
-    """Whether the service cannot read ``place``, also because root has created it with a strict umask."""
-    folders = place, *place.parents
-    return any(Path(each) in folders for each in _HIDDEN) or any(~each.stat().st_mode & 0o005 for each in folders)
+def _hidden(path: Path) -> bool:
+    """Return whether the service cannot read ``path``, because of its sandbox or of restrictive permissions."""
+    directories = path, *path.parents
+    return any(Path(directory) in directories for directory in _HIDDEN) or any(
+        ~directory.stat().st_mode & 0o005 for directory in directories
+    )
 
 
-def _open(place: Path) -> bool:
-    """Whether anybody but root could change ``place``."""
-    return any(found.st_uid or found.st_mode & 0o002 for found in map(os.stat, (place, *place.parents)))
+def _open(path: Path) -> bool:
+    """Return whether ``path`` or one of its parents is owned by a user other than root, or is world-writable."""
+    return any(status.st_uid or status.st_mode & 0o002 for status in map(os.stat, (path, *path.parents)))
 
 
 def _copy() -> Path:
-    """Copy this installation. Returns the program."""
+    """Copy this installation to a root-owned virtual environment, and return the path of its executable.
+
+    The directory is named after a fingerprint of the files, so an existing identical copy is reused.
+    """
     files = dict(_files())
-    state = [(str(name), at.stat().st_size, at.stat().st_mtime_ns) for name, at in sorted(files.items())]
-    place = COPIES / hashlib.sha256(repr([sys.version, __version__, state]).encode()).hexdigest()[:12]
-    if not place.exists():
-        fresh = place.with_name(f"{place.name}.new")
-        shutil.rmtree(fresh, ignore_errors=True)
-        venv.create(fresh, symlinks=True)
-        library = fresh / "lib" / f"python{sys.version_info[0]}.{sys.version_info[1]}" / "site-packages"
-        for name, at in files.items():
+    state = [(str(name), source.stat().st_size, source.stat().st_mtime_ns) for name, source in sorted(files.items())]
+    destination = COPIES / hashlib.sha256(repr([sys.version, __version__, state]).encode()).hexdigest()[:12]
+    if not destination.exists():
+        staging = destination.with_name(f"{destination.name}.new")
+        shutil.rmtree(staging, ignore_errors=True)
+        venv.create(staging, symlinks=True)
+        library = staging / "lib" / f"python{sys.version_info[0]}.{sys.version_info[1]}" / "site-packages"
+        for name, source in files.items():
             (library / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(at, library / name)
-            compiled = Path("__pycache__", f"{at.stem}.{sys.implementation.cache_tag}.pyc")
-            if at.suffix == ".py" and (at.parent / compiled).exists():  # compiling all takes minutes on a Raspberry Pi
+            shutil.copy2(source, library / name)
+            compiled = Path("__pycache__", f"{source.stem}.{sys.implementation.cache_tag}.pyc")
+            # compiling all takes minutes on a Raspberry Pi
+            if source.suffix == ".py" and (source.parent / compiled).exists():
                 (library / name.parent / compiled.parent).mkdir(exist_ok=True)
-                shutil.copy2(at.parent / compiled, library / name.parent / compiled)
+                shutil.copy2(source.parent / compiled, library / name.parent / compiled)
         _tell_version(library)
         subprocess.run([sys.executable, "-m", "compileall", "-q", "-j0", library], check=False)  # noqa: S603  # ours
-        for each in fresh.rglob("*"):
-            if not each.is_symlink():
-                each.chmod(0o755 if each.is_dir() else 0o644)
-                os.chown(each, 0, 0)
-        start = fresh / "bin" / "caveau"
-        start.write_text(_START.format(python=place / "bin" / "python"))
-        start.chmod(0o755)
-        fresh.rename(place)
-    return place / "bin" / "caveau"
+        for entry in staging.rglob("*"):
+            if not entry.is_symlink():
+                entry.chmod(0o755 if entry.is_dir() else 0o644)
+                os.chown(entry, 0, 0)
+        launcher = staging / "bin" / "caveau"
+        launcher.write_text(_START.format(python=destination / "bin" / "python"))
+        launcher.chmod(0o755)
+        staging.rename(destination)
+    return destination / "bin" / "caveau"
 
 
 def _tell_version(library: Path) -> None:
-    """A copied checkout is no checkout any more, and its metadata is from when it was installed."""
+    """Write the current version into the copy's metadata, which in a checkout dates from the time of installation."""
     for metadata in library.glob("caveau-*.dist-info/METADATA"):
         metadata.write_text(re.sub(r"(?m)^Version: .*", f"Version: {__version__}", metadata.read_text(), count=1))
 
 
 def _files() -> Iterator[tuple[Path, Path]]:
-    """What to copy: names below ``site-packages``, and where the files are now."""
+    """Yield each file to copy, as its path relative to ``site-packages`` and its current location."""
     for file in _package(_PACKAGE):
         yield Path("caveau") / file.relative_to(_PACKAGE), file
     for distribution in _distributions():
         for name in distribution.files or ():
-            own = distribution.name == "caveau" and ".dist-info" not in name.parts[0]
-            at = Path(str(distribution.locate_file(name)))
-            if not own and ".." not in name.parts and at.is_file():
-                yield Path(name), at
+            is_package_file = distribution.name == "caveau" and ".dist-info" not in name.parts[0]
+            source = Path(str(distribution.locate_file(name)))
+            if not is_package_file and ".." not in name.parts and source.is_file():
+                yield Path(name), source
 
 
-def _package(folder: Path) -> Iterator[Path]:
-    """The files of the package. In a checkout, folders beside it have others."""
-    for each in folder.iterdir():
-        if each.is_dir() and ((each / "__init__.py").exists() or folder != _PACKAGE or each.name == "systemd"):
-            if each.name != "__pycache__":
-                yield from _package(each)
-        elif each.is_file() and (folder != _PACKAGE or each.suffix == ".py" or each.name == "py.typed"):
-            yield each
+def _package(directory: Path) -> Iterator[Path]:
+    """Yield the files of the ``caveau`` package, skipping the top-level files and directories of a checkout."""
+    for entry in directory.iterdir():
+        if entry.is_dir() and ((entry / "__init__.py").exists() or directory != _PACKAGE or entry.name == "systemd"):
+            if entry.name != "__pycache__":
+                yield from _package(entry)
+        elif entry.is_file() and (directory != _PACKAGE or entry.suffix == ".py" or entry.name == "py.typed"):
+            yield entry
 
 
 def _distributions() -> Iterator[importlib.metadata.Distribution]:
-    """Caveau and its plugins, with what they need. Caveau's extras are included where they are installed, but for those
-    that no server uses."""
+    """Yield the distributions of Caveau and its plugins, with all their installed dependencies.
+
+    Caveau's extras are included if they are installed, except for those that a server does not use.
+    """
     paths = list(dict.fromkeys((sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))))
-    installed = {_normal(each.name): each for each in importlib.metadata.distributions(path=paths)}
-    plugins = {name for name, each in installed.items() for p in each.entry_points if p.group.startswith("caveau.")}
+    installed = {
+        _normal(distribution.name): distribution for distribution in importlib.metadata.distributions(path=paths)
+    }
+    plugins = {
+        name
+        for name, distribution in installed.items()
+        for p in distribution.entry_points
+        if p.group.startswith("caveau.")
+    }
     extras = set(installed["caveau"].metadata.get_all("Provides-Extra") or ()) - {"lab", "benchmarks"}
-    wanted = [(name, extras if name == "caveau" else set()) for name in plugins]
+    pending = [(name, extras if name == "caveau" else set()) for name in plugins]
     seen: dict[str, set[str]] = {}
-    while wanted:
-        name, extras = wanted.pop()
+    while pending:
+        name, extras = pending.pop()
         if name not in installed or (extras <= seen.get(name, set()) and name in seen):
             continue
         if name not in seen:
             yield installed[name]
         seen[name] = seen.get(name, set()) | extras
         for requirement in installed[name].requires or ():
-            found = _REQUIREMENT.match(requirement)
+            match = _REQUIREMENT.match(requirement)
             marker = re.search(r"extra == .([\w.-]+)", requirement)
-            if found and (not marker or marker[1] in extras):
-                wanted.append((_normal(found[1]), set(re.findall(r"[\w.-]+", found[2] or ""))))
+            if match and (not marker or marker[1] in extras):
+                pending.append((_normal(match[1]), set(re.findall(r"[\w.-]+", match[2] or ""))))
 
 
 def _normal(name: str) -> str:
+    """Normalize a distribution name (PEP 503)."""
     return re.sub(r"[-_.]+", "-", name).lower()

@@ -22,31 +22,35 @@ initialize "recovery" {
 """
 
 
-def repeat(request: str, site: Site, here: Server, server: Service, *arguments: str) -> None:
-    """Restart the server so that it executes a request of its configuration once more."""
-    server.stop()
-    once = ByHand(site, f"-initialize-again=setup/{request}", *arguments)
-    once.start(again=False)
+def repeat(request: str, site: Site, local_server: Server, runner: Service, *arguments: str) -> None:
+    """Run one request of the configuration's ``initialize "setup"`` block again.
+
+    The service is stopped, a temporary server is run with ``-initialize-again`` and ``arguments``, and the service is
+    started again.
+    """
+    runner.stop()
+    temporary = ByHand(site, f"-initialize-again=setup/{request}", *arguments)
+    temporary.start(again=False)
     try:
-        here.wait(once)
+        local_server.wait(temporary)
     finally:
-        once.stop()
-    server.start(again=False)
-    here.wait(server)
+        temporary.stop()
+    runner.start(again=False)
+    local_server.wait(runner)
 
 
 @contextmanager
-def password_reset(site: Site, here: Server, server: Service) -> Iterator[None]:
-    """Set the password in ``site.password``, and give ``here`` a root token for the duration of the block.
+def password_reset(site: Site, local_server: Server, runner: Service) -> Iterator[None]:
+    """Reset the admin password to the one in the password file, and use a root token while the block runs.
 
-    The administrator's own login may need a second factor, so it cannot be used to remove that. The request for the
-    token is in a separate file, because the configuration of an existing server is never changed.
+    The admin's own login may require MFA, so it cannot be used to remove MFA. The request for the token is in a
+    separate file, because the configuration of an existing server is never changed.
     """
     token, file = secrets.token_hex(24), site.config / "recovery.hcl"
     configuration.write_secret(site, file, _ROOT_TOKEN_REQUEST % token)
     try:
-        repeat("admin", site, here, server, f"-config={file}", "-initialize-again=recovery/token")
+        repeat("admin", site, local_server, runner, f"-config={file}", "-initialize-again=recovery/token")
     finally:
         file.unlink()
-    with here.using(token):
+    with local_server.using(token):
         yield

@@ -1,4 +1,4 @@
-"""Runs the server: as a service of the machine or of a user, or by hand where there is no systemd."""
+"""Runs the server as a systemd system or user service, or as a child process where there is no systemd."""
 
 from __future__ import annotations
 
@@ -38,18 +38,18 @@ WantedBy=default.target
 """
 _PR_SET_PDEATHSIG = 1
 _ENDING_SECONDS = 10.0
-# Without a battery for its clock, a machine starts with an old time, and new tokens would expire too early.
+# A machine without a battery-backed clock boots with an old time, so new tokens would expire too early.
 _CLOCK = "[Unit]\nWants=systemd-time-wait-sync.service\n"
 _CLOCK_LIMIT = "[Service]\nTimeoutStartSec=2min\n"  # the network may be down
 
 
 class Service(Protocol):
-    """How the server runs. All methods can be repeated, and raise CommandError and OSError."""
+    """A way to run the server. All methods are idempotent, and may raise CommandError or OSError."""
 
     about: str
 
     def start(self, *, again: bool) -> None:
-        """Let the server run now and after every boot. ``again``: also restart one that runs."""
+        """Start the server, and enable it at boot if possible. With ``restart``, also restart a running one."""
 
     def stop(self) -> None:
         """Stop the server until the next ``start``."""
@@ -57,20 +57,20 @@ class Service(Protocol):
     def runs(self) -> bool: ...
 
     def problem(self) -> str:
-        """Why the server does not answer, or where to find that."""
+        """Return log output that helps to explain why the server is not responding."""
 
     def finish(self) -> None:
-        """Call this at the end of the setup."""
+        """Clean up at the end of the setup, stopping the server if it was only started temporarily."""
 
     def state(self) -> str:
-        """What the user should know about the server after that."""
+        """Return a message that tells the user whether the server is running after the setup, and how it is started."""
 
     def remove(self) -> None:
-        """Stop the server, and start it no more."""
+        """Stop the server, and uninstall the service."""
 
 
 class Systemd:
-    """A service of the machine, or without root of its user."""
+    """A systemd system service or, without root, a user service."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
@@ -95,9 +95,9 @@ class Systemd:
                     file.parent.mkdir(exist_ok=True)
                     file.write_text(text)
         else:
-            command = " ".join(f'"{_escaped(each)}"' for each in _command(self._site))
+            command = " ".join(f'"{_escaped(word)}"' for word in _command(self._site))
             self._unit.write_text(_USER_UNIT.format(command=command))
-            if not self._lingers.exists():  # else the service runs only while its user is logged in
+            if not self._lingers.exists():  # without lingering, a user service runs only during a login session
                 with contextlib.suppress(CommandError):  # not every system allows this without root
                     run_tool("loginctl", "enable-linger", self._lingers.name)
         run_tool(*self._systemctl, "daemon-reload")
@@ -115,9 +115,10 @@ class Systemd:
 
     def problem(self) -> str:
         journal = ["journalctl", *([] if self._site.system else ["--user"]), "--unit=caveau"]
-        newest = [*journal, "--lines=30", "--output=cat", "--no-pager"]
-        done = subprocess.run(newest, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603  # ours
-        return f"{_told(done.stdout)}\nAll of it: {' '.join(journal)}"
+        command = [*journal, "--lines=30", "--output=cat", "--no-pager"]
+        # ours
+        result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603
+        return f"{_told(result.stdout)}\nAll of it: {' '.join(journal)}"
 
     def finish(self) -> None:
         pass
@@ -139,10 +140,10 @@ class Systemd:
 
 
 class ByHand:
-    """A process that runs until the setup is complete. Afterwards, the user starts the server."""
+    """Runs the server as a child process until the setup is complete. Afterwards, the user starts it manually."""
 
     def __init__(self, site: Site, *arguments: str) -> None:
-        """``arguments`` are added to those of the server."""
+        """``arguments`` are appended to the server's command line."""
         self._site = site
         self._command = [*_command(site), *arguments]
         if site.system:
@@ -154,21 +155,23 @@ class ByHand:
     def start(self, *, again: bool) -> None:
         if again:
             self.stop()
-        until = time.monotonic() + _ENDING_SECONDS
-        while is_taken(self._site.port + 1) and not is_taken(self._site.port) and time.monotonic() < until:
-            time.sleep(0.05)  # the server of a setup that was killed is ending: it gives up this port last
-        libc, this = ctypes.CDLL(None), os.getpid()
+        deadline = time.monotonic() + _ENDING_SECONDS
+        while is_taken(self._site.port + 1) and not is_taken(self._site.port) and time.monotonic() < deadline:
+            time.sleep(0.05)  # a killed setup's server is still exiting, and releases this port last
+        libc, parent_pid = ctypes.CDLL(None), os.getpid()
 
-        def end_with_this() -> None:
-            """Also if this process is killed: the next setup needs the port and the data."""
+        def exit_with_parent() -> None:
+            """Make the child exit when the setup does, even if it is killed, so that the port and the data are
+            released.
+            """
             if hasattr(libc, "prctl"):  # Linux
                 libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
-            if os.getppid() != this:
+            if os.getppid() != parent_pid:
                 os._exit(1)
 
         self._process = subprocess.Popen(  # noqa: S603  # ours
             self._command, stdin=subprocess.DEVNULL, stdout=self._log, stderr=self._log, process_group=0,
-            preexec_fn=end_with_this,  # there is only one thread
+            preexec_fn=exit_with_parent,  # there is only one thread
         )  # fmt: skip
 
     def runs(self) -> bool:
@@ -194,35 +197,36 @@ class ByHand:
 
 
 def service(site: Site) -> Service:
-    """How the server runs on this machine."""
+    """Return the way to run the server on this machine: with systemd if available, or else as a child process."""
     if site.system:
         return Systemd(site)
     runtime = Path("/run/user", str(os.geteuid()))
     if os.geteuid() and (runtime / "systemd").is_dir():
-        os.environ["XDG_RUNTIME_DIR"] = str(runtime)  # for systemctl: su and sudo leave it out, or keep another user's
+        os.environ["XDG_RUNTIME_DIR"] = str(runtime)  # for systemctl; su and sudo unset it or keep another user's
         return Systemd(site)
     return ByHand(site)
 
 
 def _told(log: str) -> str:
-    """What is unusual in a log. A failing server can repeat the rest hundreds of times."""
-    return "Its log says:\n" + "\n".join(each for each in log.splitlines() if " [INFO] " not in each)
+    """Format a server log for an error message, without the INFO lines that a failing server may repeat."""
+    return "Its log says:\n" + "\n".join(line for line in log.splitlines() if " [INFO] " not in line)
 
 
 def _command(site: Site) -> list[str]:
-    program = [str(LINK)] if site.system else [sys.executable, "-P", "-m", "caveau"]
-    return [*program, "server", f"-config={site.file}"]
+    """Return the command line that starts the server."""
+    executable = [str(LINK)] if site.system else [sys.executable, "-P", "-m", "caveau"]
+    return [*executable, "server", f"-config={site.file}"]
 
 
 def _escaped(word: str) -> str:
-    """A word in quotes, as in systemd.service(5)."""
-    for special, written in (("\\", "\\\\"), ('"', '\\"'), ("%", "%%"), ("$", "$$")):
-        word = word.replace(special, written)
+    """Escape a word for use inside double quotes in a unit file; see systemd.service(5)."""
+    for special, escaped in (("\\", "\\\\"), ('"', '\\"'), ("%", "%%"), ("$", "$$")):
+        word = word.replace(special, escaped)
     return word
 
 
 def _is_raspberry() -> bool:
-    """Newer models have a clock, but its battery is sold separately."""
+    """Return whether this is a Raspberry Pi. Even models with a real-time clock ship without its battery."""
     try:
         return b"Raspberry Pi" in Path("/proc/device-tree/model").read_bytes()
     except OSError:
@@ -230,9 +234,9 @@ def _is_raspberry() -> bool:
 
 
 def run_tool(*command: str) -> None:
-    """Raises CommandError with the message of the program."""
+    """Run a system command. Raises CommandError with its error output if it is missing or fails."""
     if not shutil.which(command[0]):
         raise CommandError(f"{command[0]} is not installed")
-    done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603  # ours
-    if done.returncode:
-        raise CommandError(f"{' '.join(command)}: {done.stderr.strip() or f'exit code {done.returncode}'}")
+    result = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603  # ours
+    if result.returncode:
+        raise CommandError(f"{' '.join(command)}: {result.stderr.strip() or f'exit code {result.returncode}'}")

@@ -1,4 +1,4 @@
-"""Where the server of this machine keeps its files, and by which names others reach it."""
+"""The file locations, host names and port of the server on this machine."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?|[0-9a-fA-F:]*:[0-9a
 
 
 class Site(NamedTuple):
-    """``config`` and ``state`` are folders. ``system``: whether the server belongs to the machine, not to a user."""
+    """The layout of an installation. ``config`` and ``state`` are directories.
+
+    ``system`` is true for a system service, and false for a server that belongs to a user.
+    """
 
     config: Path
     state: Path
@@ -27,8 +30,11 @@ class Site(NamedTuple):
 
     @classmethod
     def of(cls, flags: Flags) -> Site:
-        """The site that root sets up for the machine if it runs systemd, else the one of this user. Raises
-        CommandError."""
+        """Build the site from the flags: system-wide for root with systemd, and otherwise in the user's XDG
+        directories.
+
+        Raises CommandError if ``-name`` or ``-port`` is invalid.
+        """
         names = flags.texts("name")
         for name in names:
             if not _NAME.fullmatch(name):
@@ -41,12 +47,12 @@ class Site(NamedTuple):
             return cls(Path("/etc/caveau"), Path("/var/lib/caveau"), True, tuple(names), port)
         config = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
         state = os.environ.get("XDG_DATA_HOME") or "~/.local/share"
-        folders = [Path(each).expanduser().absolute() / "caveau" for each in (config, state)]
-        return cls(folders[0], folders[1], False, tuple(names), port)
+        directories = [Path(base).expanduser().absolute() / "caveau" for base in (config, state)]
+        return cls(directories[0], directories[1], False, tuple(names), port)
 
     @property
     def file(self) -> Path:
-        """The configuration file."""
+        """The path of the configuration file."""
         return self.config / "caveau.hcl"
 
     @property
@@ -55,12 +61,12 @@ class Site(NamedTuple):
 
     @property
     def password(self) -> Path:
-        """The first password of the administrator. The file exists until somebody has seen it."""
+        """The file with the initial admin password. It exists until the password has been shown to the user."""
         return self.config / "admin.password"
 
     @property
     def authority(self) -> Path:
-        """The certificate of the authority that issues those of the server."""
+        """The file with the certificate of the CA that issues the server's certificates."""
         return self.config / "ca.pem"
 
     @property
@@ -88,11 +94,11 @@ class Site(NamedTuple):
 
 
 def is_taken(port: int) -> bool:
-    """Whether a program listens on a port."""
-    with socket.socket() as trial:
-        trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    """Return whether a TCP port is already in use."""
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            trial.bind(("0.0.0.0", port))  # noqa: S104  # as the server
+            probe.bind(("0.0.0.0", port))  # noqa: S104  # as the server
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
@@ -101,29 +107,29 @@ def is_taken(port: int) -> bool:
 
 
 def _own_names() -> list[str]:
-    """How other machines reach this one, the best name first."""
+    """Return this machine's host names and IP addresses, with the most suitable for clients first."""
     host = socket.gethostname()
     if not _NAME.fullmatch(host) or host == "localhost":
         host = ""
     names = [host] if "." in host else []
-    if host and not names and Path("/run/avahi-daemon/pid").exists():  # it answers for this name in the network
+    if host and not names and Path("/run/avahi-daemon/pid").exists():  # Avahi publishes this name with mDNS
         names.append(f"{host}.local")
     return [*names, *_addresses(), *([host] if host and host not in names else [])]
 
 
 def _addresses() -> list[str]:
-    """The IPv4 addresses of the interface that leads to other networks. Those of containers are left out."""
+    """Return the IPv4 addresses of the interfaces with a default route, which excludes container networks."""
     import psutil
 
     try:
         routes = [line.split() for line in Path("/proc/net/route").read_text().splitlines()[1:]]
     except OSError:
         return []
-    outside = {route[0] for route in routes if route[1] == "00000000"}
+    default_interfaces = {route[0] for route in routes if route[1] == "00000000"}
     return [
-        each.address
-        for name, found in psutil.net_if_addrs().items()
-        if name in outside
-        for each in found
-        if each.family == socket.AF_INET
+        address.address
+        for name, addresses in psutil.net_if_addrs().items()
+        if name in default_interfaces
+        for address in addresses
+        if address.family == socket.AF_INET
     ]

@@ -13,30 +13,35 @@ from .service import run_tool, service
 from .site import USER, Site
 
 
-def undo(run: Invocation, site: Site, confirmed: Callable[[Invocation], bool]) -> int:
-    """Remove the service and the program. With ``-delete-data``, also the data and all keys. Raises CommandError and
-    OSError."""
+def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> int:
+    """Remove the service and the installed copy of Caveau. With ``-delete-data``, also delete the data and all keys.
+
+    Raises CommandError if the server was not installed by ``caveau setup``, and OSError if a file cannot be removed.
+    """
     if not configuration.is_ours(site):
         raise CommandError(f"There is nothing to undo: {site.file} is not from this command", 1)
-    server, data = service(site), run.flags.on("delete-data")
+    runner, delete_data = service(site), run.flags.on("delete-data")
     kept = f"{site.state} and {site.config}"
     removed = ["the service"] + ["the program"] * site.system
     run.say(f"This stops the server, and removes {' and '.join(removed)}.")
-    run.say(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if data else f"{kept} stay as they are.")
-    if run.flags.on("dry-run") or not confirmed(run):
+    run.say(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if delete_data else f"{kept} stay as they are.")
+    if run.flags.on("dry-run") or not confirm(run):
         return 0
-    server.remove()
+    runner.remove()
     if site.system:
         report.PROFILE.unlink(missing_ok=True)
-    if data:
+    if delete_data:
         _delete(site)
     if site.system:
         program.remove()
-    return run.say("Done." if data else "Done. To go on with the same data, run caveau setup again.")
+    return run.say("Done." if delete_data else "Done. To go on with the same data, run caveau setup again.")
 
 
 def _delete(site: Site) -> None:
-    """The configuration goes last, because it says that this can be repeated."""
+    """Delete the data, logs, service user and configuration.
+
+    The configuration is deleted last, so that an interrupted undo can be run again.
+    """
     shutil.rmtree(site.state, ignore_errors=False) if site.state.exists() else None
     if site.system:
         shutil.rmtree(Path("/var/log/caveau"), ignore_errors=True)
