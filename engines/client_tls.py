@@ -1,4 +1,4 @@
-"""TLS for connections to other services, with the certificates in the settings of a mount."""
+"""TLS contexts for outgoing connections, built from the certificates in a mount's settings."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ from ..framework.trust import client_context, present
 
 
 def tls_context(trusted: str, setting: str, *, insecure: bool = False, client: str = "") -> ssl.SSLContext:
-    """Return a context that trusts these PEM certificates, or the system's if there are none. ``setting``: where they
-    come from. ``insecure``: accept any certificate. ``client``: certificate and key of the client in PEM. Raises
-    InvalidRequest."""
+    """Return a client TLS context that trusts the PEM certificates in ``trusted``, or the system's CAs if it is empty.
+
+    ``insecure`` disables certificate verification. ``client`` is a client certificate and its key, in PEM. Raises
+    InvalidRequest if the PEM is invalid; the message names ``setting`` as its source.
+    """
     try:
         context = client_context(trusted, insecure=insecure)
     except ssl.SSLError:
@@ -22,8 +24,10 @@ def tls_context(trusted: str, setting: str, *, insecure: bool = False, client: s
 
 
 def show_certificate(context: ssl.SSLContext, client: str, setting: str) -> None:
-    """Show the server a certificate: ``client`` has it and its key, in PEM. ``setting``: where it comes from. Raises
-    InvalidRequest."""
+    """Load a client certificate and its key (``client``, in PEM) into ``context``.
+
+    Raises InvalidRequest if they are invalid; the message names ``setting`` as their source.
+    """
     try:
         present(context, client.encode())
     except (ssl.SSLError, ValueError):

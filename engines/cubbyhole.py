@@ -1,6 +1,6 @@
 """The cubbyhole: private storage for each token, which no other token can access and which is deleted with the token.
 
-Entries are stored at ``<name of the token's cubbyhole>/<path>``, as JSON text that is copied into answers.
+Entries are stored at ``<name of the token's cubbyhole>/<path>``, as JSON text that is copied into responses.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ class EntryData(EntryPath):
 
 
 class Cubbyhole(Engine):
-    """Keep secrets that only the token that wrote them can read.
+    """Store secrets that only the token that wrote them can read.
 
     They are deleted when the token expires or is revoked. Response wrapping also uses this engine.
     """
 
     @read("{path:path}")
     async def read_entry(self, req: Request, p: EntryPath) -> Response:
-        """Read a secret of this token."""
+        """Read a secret from the calling token's cubbyhole."""
         key = _key(req, p.path)
         entry = await req.storage.get(key) if paths.is_secret(key) else None
         if entry is None:
@@ -47,12 +47,12 @@ class Cubbyhole(Engine):
 
     @list_("{path:path}")
     async def list_entries(self, req: Request, p: EntryPath) -> dict[str, Any]:
-        """List the secrets and folders in a folder of this token. Folders end in a slash."""
+        """List the secrets and folders at a path in the calling token's cubbyhole. Folder names end in a slash."""
         return {"keys": existing(await req.storage.list(_area(req) + paths.folder(p.path)))}
 
     @update("{path:path}", exists="entry_exists")
     async def write_entry(self, req: Request, p: EntryData) -> None:
-        """Write a secret of this token: the fields of the request replace the whole secret."""
+        """Write a secret to the calling token's cubbyhole. The fields of the request replace the whole secret."""
         if p.path:
             paths.check_writable(p.path)
         key = _key(req, p.path)
@@ -62,7 +62,7 @@ class Cubbyhole(Engine):
 
     @delete("{path:path}")
     async def delete_entry(self, req: Request, p: EntryPath) -> None:
-        """Delete a secret of this token. It is not an error if the secret does not exist."""
+        """Delete a secret from the calling token's cubbyhole. It is not an error if the secret does not exist."""
         key = _area(req) + p.path
         if paths.is_secret(key):
             req.storage.delete(key)
@@ -73,17 +73,20 @@ class Cubbyhole(Engine):
 
 
 def _is_wrapped(req: Request, path: str) -> bool:
+    """Return whether a wrapping token is reading its wrapped response directly, instead of unwrapping it."""
     return path == "response" and req.client is not None and req.client.policies == ("response-wrapping",)
 
 
 def _area(req: Request) -> str:
+    """Return the storage prefix of the calling token's cubbyhole. Raises InvalidRequest if it has none."""
     if req.client is None or not req.client.cubbyhole:
         raise InvalidRequest("cubbyhole operations are only supported by 'service' type tokens")
     return req.client.cubbyhole + "/"
 
 
 def _key(req: Request, path: str) -> str:
-    area = _area(req)
+    """Return the storage key of ``path`` in the calling token's cubbyhole. Raises an error if the path is empty."""
+    prefix = _area(req)
     if not path:
         raise MultipleErrors("missing path")
-    return area + path
+    return prefix + path

@@ -1,4 +1,4 @@
-"""Private keys outside the server, as objects that sign and decrypt like those of ``cryptography``."""
+"""Adapters that let external keys sign and decrypt like the private keys of ``cryptography``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ..framework.external_keys import ExternalKey, Padding
 
 
 class Outside:
-    """Signing and decrypting wait for the key: use ``offload.outside``."""
+    """Base class of the adapters. Signing and decrypting block on the external key, so run them off the event loop."""
 
     def __init__(self, key: ExternalKey, public: Any) -> None:
         self._key, self._public = key, public
@@ -28,9 +28,10 @@ class Outside:
         return self._public
 
     def sign_digest(self, digest: bytes, hash_: hashes.HashAlgorithm, pads: Padding) -> bytes:
-        """Sign the digest of a message. Raises InvalidRequest.
+        """Sign a message digest with the external key. ``pads`` is the RSA padding scheme, or empty for ECDSA.
 
-        The signature is checked, because the key may have been replaced since it was added.
+        The signature is verified, because the key may have been replaced since it was added. Raises InvalidRequest if
+        it is not valid.
         """
         signature = self._key.sign(digest, hash_.name, pads)
         hashed = Prehashed(hash_)
@@ -64,7 +65,7 @@ class _RsaKey(Outside):
         return self.sign_digest(digest(data, algorithm), algorithm, pads)
 
     def decrypt(self, ciphertext: bytes, padding_: Any) -> bytes:
-        """``padding_``: OAEP with SHA-256."""
+        """Decrypt with the external key. ``padding_`` is ignored: it is always OAEP with SHA-256."""
         return self._key.decrypt_oaep(ciphertext)
 
 
@@ -73,9 +74,9 @@ rsa.RSAPrivateKey.register(_RsaKey)
 
 
 def private_key(key: ExternalKey, public: object) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:
-    """Return an object that works with ``key``. ``public``: its public key, of RSA or EC."""
-    made = (_RsaKey if isinstance(public, rsa.RSAPublicKey) else _EcKey)(key, public)
-    return cast("ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey", made)
+    """Wrap an external key, whose RSA or EC public key is ``public``, as a ``cryptography`` private key."""
+    adapter = (_RsaKey if isinstance(public, rsa.RSAPublicKey) else _EcKey)(key, public)
+    return cast("ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey", adapter)
 
 
 def public_key(spki: bytes) -> ec.EllipticCurvePublicKey | rsa.RSAPublicKey:

@@ -1,4 +1,4 @@
-"""Events about what has failed in another system."""
+"""Publishes events when an operation on an external system fails."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from ..framework import System
 def telling_failure(
     system: System, event_types: Sequence[str], path: str, details: Mapping[str, str]
 ) -> Iterator[None]:
-    """If the block fails, send the events that say so: ``database/rotate-fail`` for ``database/rotate``."""
+    """Publish a ``-fail`` event for each event type if the block raises, such as ``database/rotate-fail``."""
     try:
         yield
-    except BaseException:  # when the other system does not answer, the block is cancelled
+    except BaseException:  # Includes cancellation, which happens when the external system does not respond.
         for event_type in event_types:
             system.notify(f"{event_type}-fail", path, lambda: {**details, "modified": "false"})
         raise

@@ -1,4 +1,4 @@
-"""New passwords for accounts in other systems."""
+"""Generates passwords for accounts in external systems."""
 
 from __future__ import annotations
 
@@ -11,15 +11,20 @@ _LENGTH = 20
 
 
 async def generate(system: System, policy: str = "", length: int = _LENGTH) -> str:
-    """Generate a password with a password policy, or with letters, digits and a hyphen if there is none. Raises
-    InvalidRequest."""
+    """Generate a password from the password policy ``policy``, or a default one of ``length`` characters without it.
+
+    Raises InvalidRequest if the policy cannot be used.
+    """
     return await system.generate_password(policy) if policy else _default(length)
 
 
 def _default(length: int) -> str:
-    characters = [secrets.choice(kind) for kind in (string.ascii_lowercase, string.ascii_uppercase, string.digits)]
-    letters = string.ascii_letters + string.digits
-    characters += [secrets.choice(letters) for _ in range(length - len(characters) - 1)]
+    """Generate a password with at least one lowercase letter, uppercase letter and digit, and one inner hyphen."""
+    characters = [
+        secrets.choice(charset) for charset in (string.ascii_lowercase, string.ascii_uppercase, string.digits)
+    ]
+    alphabet = string.ascii_letters + string.digits
+    characters += [secrets.choice(alphabet) for _ in range(length - len(characters) - 1)]
     secrets.SystemRandom().shuffle(characters)
     characters.insert(1 + secrets.randbelow(len(characters) - 1), "-")
     return "".join(characters)

@@ -1,4 +1,4 @@
-"""Reads private keys from outside."""
+"""Parses private keys that clients import."""
 
 from __future__ import annotations
 
@@ -20,6 +20,6 @@ def load_private_key(der: bytes) -> PrivateKeyTypes:
     Some libraries, such as ring and Bouncy Castle, write Ed25519 keys in version 2 of PKCS #8 (RFC 5958), with the
     public key behind the private key. OpenSSL does not read this.
     """
-    if found := _ED25519_VERSION_2.match(der):
-        return Ed25519PrivateKey.from_private_bytes(found[1])
+    if match := _ED25519_VERSION_2.match(der):
+        return Ed25519PrivateKey.from_private_bytes(match[1])
     return load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)

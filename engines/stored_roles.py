@@ -21,17 +21,21 @@ class RoleName(Params):
 
 
 class StoredRoles(Generic[R], Engine):
-    """``role_record``: the class of the roles. ``event_family``: how the types of events begin, such as ``aws``."""
+    """Base class of engines that store roles.
+
+    ``role_record`` is the class of the roles, and ``event_family`` is the prefix of event types, such as ``aws``.
+    """
 
     role_record: ClassVar[type[Settings]]
     event_family: ClassVar[str]
 
     async def role(self, storage: ReadView, name: str) -> R | None:
+        """Return the role ``name``, or None if it does not exist."""
         raw = await storage.get(FOLDER + name)
         return None if raw is None else cast("R", self.role_record.load(raw))
 
     async def role_to_renew(self, storage: ReadView, name: str) -> R:
-        """Return the role of a lease that is renewed. Raises InvalidRequest if it was deleted."""
+        """Return the role of a lease that is being renewed. Raises InvalidRequest if the role was deleted."""
         role = await self.role(storage, name)
         if role is None:
             raise InvalidRequest(f"the role {name!r} does not exist any more")
@@ -54,12 +58,12 @@ class RoleRoutes(StoredRoles[R]):
 
     @read("roles/{name:account}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show a role."""
+        """Read a role."""
         return existing(await self.role(req.storage, p.name)).wire()
 
     @delete("roles/{name:account}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:
-        """Delete a role. What it has issued remains until its leases end."""
+        """Delete a role. Credentials that it has issued remain valid until their leases expire or are revoked."""
         if await self.role_exists(req, p):
             req.storage.delete(FOLDER + p.name)
             req.notify(f"{self.event_family}/role-delete", lambda: {"name": p.name})

@@ -1,4 +1,4 @@
-"""The TOTP engine: codes as an authenticator app shows them, and checks of the codes that others send (RFC 6238).
+"""The TOTP secrets engine, which generates and validates time-based one-time passwords (RFC 6238).
 
 A key is stored at ``key/<name>``.
 """
@@ -63,7 +63,7 @@ class CodeParams(KeyName):
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key as stored. ``used`` has the time periods whose codes were accepted and are still valid."""
+    """A stored TOTP key. ``used`` has the time steps whose codes were accepted and have not yet expired."""
 
     totp: Totp = field(repr=False)
     issuer: str
@@ -72,9 +72,9 @@ class Key:
 
 
 class TotpKeys(Engine):
-    """Generate the codes of authenticator apps, and check codes.
+    """Generate and validate time-based one-time passwords (TOTP).
 
-    Keep the second factor of a shared account here, or let an application check the codes of its users.
+    Use it as the authenticator for a shared account, or to let an application validate its users' MFA codes.
     """
 
     @list_("keys")
@@ -84,7 +84,7 @@ class TotpKeys(Engine):
 
     @read("keys/{name:account}")
     async def read_key(self, req: Request, p: KeyName) -> dict[str, Any]:
-        """Show the settings of a key, without its secret."""
+        """Read the settings of a key, without its secret."""
         key = existing(await _load(req.storage, p.name))
         return {"account_name": key.account_name, "algorithm": key.totp.algorithm, "digits": key.totp.digits,
                 "issuer": key.issuer, "period": key.totp.period}  # fmt: skip
@@ -118,7 +118,7 @@ class TotpKeys(Engine):
 
     @update("code/{name:account}")
     async def validate_code(self, req: Request, p: CodeParams) -> dict[str, Any]:
-        """Check a code. Each code is accepted only once."""
+        """Validate a code. Each code is accepted only once."""
         key, now = await _existing(req, p.name), self.clock.time()
         if not p.code:
             raise InvalidRequest("the code value is required")
@@ -128,11 +128,12 @@ class TotpKeys(Engine):
         if counter in key.used:
             raise InvalidRequest("code already used; wait until the next time period")
         oldest = key.totp.counter(now) - key.totp.skew
-        _save(req, p.name, replace(key, used=[*(each for each in key.used if each >= oldest), counter]))
+        _save(req, p.name, replace(key, used=[*(step for step in key.used if step >= oldest), counter]))
         return {"valid": True}
 
 
 async def _load(storage: ReadView, name: str) -> Key | None:
+    """Return the key ``name``, or None if it does not exist."""
     raw = await storage.get(f"key/{name}")
     if raw is None:
         return None
@@ -141,6 +142,7 @@ async def _load(storage: ReadView, name: str) -> Key | None:
 
 
 async def _existing(req: Request, name: str) -> Key:
+    """Return the key ``name``. Raises InvalidRequest if it does not exist."""
     key = await _load(req.storage, name)
     if key is None:
         raise InvalidRequest(f"unknown key: {name}")
@@ -152,7 +154,7 @@ def _save(req: Request, name: str, key: Key) -> None:
 
 
 def _new(p: KeyParams) -> Key:
-    """Raises InvalidRequest."""
+    """Generate a new key from the request's parameters. Raises InvalidRequest if they are invalid."""
     _check(
         (p.key, "a key should not be passed if generate is true"),
         (p.url, "a url should not be passed if generate is true"),
@@ -169,7 +171,10 @@ def _new(p: KeyParams) -> Key:
 
 
 def _imported(p: KeyParams) -> Key:
-    """The key in the URL or the fields; what the URL says has priority. Raises InvalidRequest."""
+    """Build a key from the request's ``url`` or ``key``. Raises InvalidRequest if the parameters are invalid.
+
+    Values in the URL take precedence over the other parameters.
+    """
     values: dict[str, Any] = {"secret": p.key, "issuer": p.issuer, "account_name": p.account_name,
               "period": p.period, "digits": p.digits, "algorithm": p.algorithm}  # fmt: skip
     try:
@@ -188,7 +193,7 @@ def _imported(p: KeyParams) -> Key:
 
 
 def _checked(key: Key) -> Key:
-    """Raises InvalidRequest."""
+    """Return ``key`` after validating its period, algorithm, digits and skew. Raises InvalidRequest otherwise."""
     totp = key.totp
     _check(
         (totp.period <= 0, "the period value must be greater than zero"),
@@ -200,6 +205,7 @@ def _checked(key: Key) -> Key:
 
 
 def _check(*rules: tuple[object, str]) -> None:
-    for wrong, problem in rules:
-        if wrong:
-            raise InvalidRequest(problem)
+    """Raise InvalidRequest with the message of the first (condition, message) pair whose condition is true."""
+    for violated, message in rules:
+        if violated:
+            raise InvalidRequest(message)

@@ -1,4 +1,4 @@
-"""Takes over the keys of the TOTP engine of Vault and OpenBao."""
+"""Migrates the keys of the TOTP engine of Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -14,12 +14,14 @@ from .totp import Key
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
-    for place in old.keys("key/"):
-        with reported(new, f"keys/{place.removeprefix('key/')}"):
-            await new.put(place, orjson.dumps(_key(old.json(place))))
+    """Migrate all TOTP keys from ``old`` to ``new``."""
+    for storage_key in old.keys("key/"):
+        with reported(new, f"keys/{storage_key.removeprefix('key/')}"):
+            await new.put(storage_key, orjson.dumps(_key(old.json(storage_key))))
 
 
 def _key(stored: Mapping[str, Any]) -> Key:
+    """Convert a TOTP key from Vault's storage format."""
     algorithm = ALGORITHMS[stored["algorithm"]]
     totp = Totp(base32_key(stored["key"]), stored["period"], stored["digits"], algorithm, stored["skew"])
     return Key(totp, stored["issuer"], stored["account_name"])

@@ -1,7 +1,7 @@
-"""Accounts in other systems whose passwords the server changes: users of databases, entries of directories.
+"""Password rotation for accounts in external systems, such as database users and LDAP entries.
 
-``pending`` keeps new passwords until their change is complete. ``changes`` changes them now or on schedule, and
-completes what was interrupted.
+``pending`` stores new passwords until their rotation is complete. ``rotation`` rotates passwords on demand or on
+schedule, and recovers interrupted rotations.
 """
 
 from .changes import AccountEngine, Event, PasswordChanges

@@ -1,14 +1,14 @@
-"""Changes the passwords of accounts in other systems, now or on schedule, so that none is ever lost.
+"""Crash-safe password rotation for accounts in external systems, on demand or on schedule.
 
-    class RolePasswords(PasswordChanges[Role]):
+    class RolePasswords(PasswordRotator[Role]):
         kind = "static"
-        ...  # where roles are stored, and which account they have
+        ...  # how roles are stored, and which account each one manages
 
-    await roles.change("app")     # in a route
-    await roles.settle(intent)    # in the @recover("static") method
+    await roles.rotate("app")               # in a route
+    await roles.recover_rotation(intent)    # in the @recover("static") method
 
-A crash at any step leaves a password that works and is known here: the new one is stored as pending before the other
-system gets it.
+A new password is stored as pending before it is sent to the external system. After a crash at any step, storage
+therefore contains a password that works.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ R = TypeVar("R", bound=AutomatedRotation)
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """What subscribers learn about a change: events of these ``types``, or those with ``-fail`` at the end."""
+    """The events that a rotation publishes: one for each of ``types``, with the suffix ``-fail`` if it fails."""
 
     types: Sequence[str]
     path: str
@@ -49,7 +49,7 @@ class Event:
 
 
 class AccountEngine(Engine):
-    """Base class of engines that change passwords in other systems."""
+    """Base class of engines that rotate passwords in external systems."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -62,7 +62,7 @@ class AccountEngine(Engine):
         return self.context.system
 
     async def due(self, storage: View, id: str) -> None:
-        """Change a password that is due. After an error, try again soon."""
+        """Run the scheduled rotation ``id`` (``KIND/NAME``), and schedule a retry if it fails."""
         kind, _, name = id.partition("/")
         try:
             await self.changes[kind].change_due(name)
@@ -72,109 +72,132 @@ class AccountEngine(Engine):
 
 
 class PasswordChanges(ABC, Generic[R]):
-    """The passwords of one kind of accounts. ``engine``: whose mount stores them."""
+    """Rotates the passwords of one kind of account, whose records are stored in the mount of ``engine``."""
 
     kind: ClassVar[str]
-    """The kind of the intents. It also begins the ids of scheduled changes: ``KIND/NAME``."""
+    """The kind of the rotation intents, and the prefix of the IDs of scheduled rotations (``KIND/NAME``)."""
 
     engine: AccountEngine
 
     def __init__(self, engine: AccountEngine) -> None:
-        self.engine = weakref.proxy(engine)  # so that the engine is freed together with its mount
+        self.engine = weakref.proxy(engine)  # A weak reference, so that the engine is freed together with its mount.
         engine.changes[self.kind] = self
         self.pending = Pending(self.kind)
 
     @abstractmethod
     async def stored(self, view: ReadView, name: str) -> R | None:
-        """Return the record."""
+        """Return the stored record ``name``, or None if it does not exist."""
 
     @abstractmethod
     def put(self, view: View, name: str, record: R) -> None:
-        """Store the record."""
+        """Write the record to storage, without changing its schedule."""
 
     @abstractmethod
-    def password(self, record: R) -> str: ...
+    def password(self, record: R) -> str:
+        """Return the password that is stored in the record."""
 
     @abstractmethod
     def changed(self, record: R, password: str, now: float) -> R:
-        """Return the record with a new password, and with the time of the next change."""
+        """Return a copy of the record with the new password and the time of its next rotation."""
 
     @abstractmethod
     async def account(self, name: str, record: R) -> Account:
-        """Raises CaveauError."""
+        """Return the external account that the record manages. Raises CaveauError if it is unavailable."""
 
     @abstractmethod
     async def check(self, name: str, record: R) -> None:
-        """Raise CaveauError if the password may not be changed, or there is no such account."""
+        """Raise CaveauError if the password may not be rotated or the account does not exist."""
 
     @abstractmethod
-    async def new_password(self, name: str, record: R) -> str: ...
+    async def new_password(self, name: str, record: R) -> str:
+        """Generate a new password for the account."""
 
     @abstractmethod
-    def event(self, name: str, record: R) -> Event: ...
+    def event(self, name: str, record: R) -> Event:
+        """Return the events to publish when this password is rotated."""
 
     def identity(self, record: R) -> Mapping[str, str]:
-        """Return what an interrupted change is only for. If it is different by now, the change is dropped."""
+        """Return the values that identify the record's account, which are stored in the rotation intent.
+
+        An interrupted rotation is discarded if they have changed by the time it is recovered.
+        """
         return {}
 
     def is_new(self, record: R) -> bool:
-        """Return whether a record is stored only after the first change of its password."""
+        """Return whether the record is being created, and so is not stored until its first rotation succeeds."""
         return False
 
     async def is_configured(self, view: ReadView, record: R) -> bool:
-        """Return whether the other system is still known. Otherwise, an interrupted change is dropped."""
+        """Return whether the external system is still configured. If not, an interrupted rotation is discarded."""
         return True
 
     @contextlib.contextmanager
     def changing(self, name: str) -> Iterator[None]:
-        """Wraps a change. If the block fails, the other system may have the new password."""
+        """Wrap a rotation so that subclasses can handle its failure.
+
+        If the block raises, the external system may or may not have the new password.
+        """
         yield
 
     def succeeded(self, name: str, account: Account, record: R) -> None:
-        """Called when the new password has been stored in ``record``."""
+        """Handle a successful rotation. This hook runs after the new password has been stored in ``record``."""
 
-    # For engines
+    # Methods that engines call
 
     def keep(self, view: View, name: str, old: R | None, new: R) -> None:
-        """Store a record, which replaces ``old``, and schedule the next change of its password."""
+        """Store ``new`` in place of ``old``, and reschedule the next rotation."""
         self.unschedule(view, name, old)
         if new.due:
             self.engine.system.schedule(view, new.due, self._id(name))
         self.put(view, name, new)
 
     def unschedule(self, view: View, name: str, old: R | None) -> None:
+        """Cancel the scheduled rotation of the record ``old``, if it has one."""
         if old is not None and old.due:
             self.engine.system.unschedule(view, old.due, self._id(name))
 
     def lock(self, name: str) -> asyncio.Lock:
-        """Held during a change of the password. If changes overlapped, nobody could tell which password is the last."""
+        """Return the lock that serializes the rotations of one password.
+
+        If rotations overlapped, it would be impossible to tell which password was set last.
+        """
         return self.engine.locks(self._id(name))
 
     @contextlib.asynccontextmanager
     async def writing(self, view: View, name: str) -> AsyncIterator[None]:
-        """Wraps a request that writes the record, which must not overlap a change of the password. Raises Conflict if
-        the request has to run again, as the password has changed."""
+        """Hold the rotation lock while a request writes the record.
+
+        Raises Conflict, so that the request is retried, if the record has changed since ``view`` was opened.
+        """
         async with self.lock(name):
-            if await self.stored(view, name) != await self.engine.system.transact(lambda now: self.stored(now, name)):
+            if await self.stored(view, name) != await self.engine.system.transact(
+                lambda latest_view: self.stored(latest_view, name)
+            ):
                 raise Conflict("the password has changed while this request was waiting")
             yield
 
     async def current(self, name: str, record: R, pending: Sequence[str]) -> str:
-        """Return the password that the other system accepts, even during a change or after an interrupted one; empty
-        if it is unknown. ``pending``: what was pending in the transaction that has read the record."""
+        """Return the password that the external system accepts, even during a rotation or after an interrupted one.
+
+        ``pending`` must have been read in the same transaction as ``record``. Returns an empty string if the password
+        is unknown.
+        """
         password = self.password(record)
         if pending:
-            with contextlib.suppress(AccountFailed):  # without the other system, nobody can log in anyway
+            with contextlib.suppress(AccountFailed):  # If the external system is down, no password works anyway.
                 password = await accepted(await self.account(name, record), pending) or password
         return password
 
     async def change_due(self, name: str) -> None:
-        """Change the password if it is due. Raises CaveauError if that fails."""
+        """Rotate the password if it is due, or reschedule it if the rotation window was missed.
+
+        Raises CaveauError if the rotation fails.
+        """
 
         def is_not_due(record: R) -> bool:
             return not 0 < record.due <= self.engine.clock.time()
 
-        async def look(view: View) -> bool:
+        async def check_schedule(view: View) -> bool:
             record, now = await self.stored(view, name), self.engine.clock.time()
             if record is None or is_not_due(record):
                 return False
@@ -184,20 +207,22 @@ class PasswordChanges(ABC, Generic[R]):
                 return False
             return True
 
-        if await self.engine.system.transact(look):
+        if await self.engine.system.transact(check_schedule):
             await self._repeat(name)
-            await self.change(name, unless=is_not_due)  # a request may have changed it meanwhile
+            await self.change(name, unless=is_not_due)  # A request may have rotated it in the meantime.
             _log.info("the %s password of %s was changed on schedule", self.kind, name)
 
     async def _repeat(self, name: str) -> None:
-        """Repeat the last change if the account does not have its password. Without this, there would be more and more
-        new passwords while the other system does not answer."""
+        """Retry the last pending rotation if the account does not accept its password.
 
-        async def look(view: View) -> tuple[R | None, Sequence[str]]:
+        Otherwise, pending passwords would pile up while the external system is not responding.
+        """
+
+        async def load_state(view: View) -> tuple[R | None, Sequence[str]]:
             return await self.stored(view, name), await self.pending.passwords(view, name)
 
         async with self.lock(name):
-            record, pending = await self.engine.system.transact(look)
+            record, pending = await self.engine.system.transact(load_state)
             if record is None or not pending or await (await self.account(name, record)).accepts(pending[-1]):
                 return
         event = self.event(name, record)
@@ -205,8 +230,11 @@ class PasswordChanges(ABC, Generic[R]):
             await self.settle(Intent(self.kind, {"name": name, "password": pending[-1]}))
 
     async def change(self, name: str, new: R | None = None, unless: Callable[[R], bool] | None = None) -> None:
-        """Give the account a new password, and store it in the record. A ``new`` record is stored only now. Nothing
-        happens if the record was deleted, or if ``unless`` returns True for it."""
+        """Set a new password on the account, and store it in the record.
+
+        ``new`` is a record that has not been stored yet; it is stored together with the password. Does nothing if the
+        record has been deleted, or if ``unless`` returns True for it.
+        """
         system = self.engine.system
         async with self.lock(name):
             record = new or await system.transact(lambda view: self.stored(view, name))
@@ -227,19 +255,19 @@ class PasswordChanges(ABC, Generic[R]):
                         self.succeeded(name, account, stored)
 
     async def settle(self, intent: Intent) -> None:
-        """Make the other system and the record agree after a change was interrupted."""
+        """Recover an interrupted rotation, so that the record and the external system have the same password."""
         name, password = intent.details["name"], intent.details["password"]
         system = self.engine.system
 
-        async def look(view: View) -> R | None:
+        async def load_if_pending(view: View) -> R | None:
             record = await self.stored(view, name)
             if record is None or password not in await self.pending.passwords(view, name):
                 return None
-            same = all(intent.details.get(key) in (None, value) for key, value in self.identity(record).items())
-            return record if same and await self.is_configured(view, record) else None
+            same_account = all(intent.details.get(key) in (None, value) for key, value in self.identity(record).items())
+            return record if same_account and await self.is_configured(view, record) else None
 
         async with self.lock(name):
-            record = await system.transact(look)
+            record = await system.transact(load_if_pending)
             if record is not None:
                 with self.changing(name):
                     completed = await complete(await self.account(name, record), password, self.password(record))
@@ -249,13 +277,16 @@ class PasswordChanges(ABC, Generic[R]):
             await system.transact(lambda view: self.pending.remove(view, name, password))
 
     async def _store(self, view: View, name: str, old: R, password: str) -> R | None:
-        """Store a new password, and return the changed record; None if it was deleted in the meantime. Raises
-        Unavailable if the password in ``old`` is not the current one any more."""
+        """Store the new password, publish the rotation events, and return the updated record.
+
+        Returns None if the record has been deleted. Raises Unavailable if its password is no longer the one in ``old``.
+        """
         record = await self.stored(view, name) or (old if self.is_new(old) else None)
         if record is None:
             return None
         if self.password(record) != self.password(old):
-            raise Unavailable("another request has changed the password too")  # ``settle`` asks which one is right
+            # Recovery finds out which password is valid.
+            raise Unavailable("another request has changed the password too")
         stored = self.changed(record, password, self.engine.clock.time())
         self.keep(view, name, record, stored)
         await self.pending.remove(view, name, password)

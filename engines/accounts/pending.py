@@ -1,7 +1,7 @@
-"""New passwords that another system may already have, although their change is not complete.
+"""Pending passwords: new passwords that an external system may already have, although their rotation is incomplete.
 
-A new password is stored here before the other system gets it. If the server dies during the change, the next start can
-therefore find out which password is accepted, and use it at once.
+A new password is stored here before it is sent to the external system. If the server crashes during the rotation, it
+can find out after a restart which password is accepted, and use that one immediately.
 """
 
 from __future__ import annotations
@@ -16,58 +16,64 @@ from ...framework.storage import ReadView, View
 
 
 class AccountFailed(CaveauError):
-    """Nobody knows whether the other system does what it was asked for, such as after a lost connection. A change may
-    still take effect, so a new password must be kept. The message never contains a password."""
+    """An operation on an external system failed with an unknown outcome, for example because the connection was lost.
+
+    The rotation may still take effect, so the new password must be kept. The message never contains a password.
+    """
 
 
 class Refused(AccountFailed):
-    """The other system has answered that it refuses a change, and would refuse the same change again."""
+    """The external system has definitely rejected the change, and would reject it again on a retry."""
 
 
 class Account(Protocol):
-    """An account of another system. A password can also be a private key. The methods raise AccountFailed, and
-    InvalidRequest if a setting is wrong."""
+    """An account in an external system. Its "password" can also be a private key.
+
+    The methods raise AccountError if the operation fails, and InvalidRequest if a setting is invalid.
+    """
 
     async def accepts(self, password: str) -> bool:
-        """Return whether one can log in with this password."""
+        """Return whether the account can log in with this password."""
         ...
 
     async def change(self, password: str) -> None:
-        """Give the account a new password."""
+        """Set the password of the account in the external system."""
         ...
 
 
 class Pending:
-    """The new passwords of one kind of accounts, by name."""
+    """Stores the pending passwords of one kind of account, by account name."""
 
     def __init__(self, kind: str) -> None:
         self._folder = f"pending/{kind}/"
 
     async def passwords(self, storage: ReadView, name: str) -> list[str]:
-        """Return the passwords, the oldest first. There are several if changes overlap."""
+        """Return the pending passwords, oldest first. There are several if earlier rotations are incomplete."""
         raw = await storage.get(self._folder + name)
         passwords: list[str] = [] if raw is None else orjson.loads(raw)
         return passwords
 
     async def add(self, storage: View, name: str, password: str) -> None:
+        """Append a password to the pending passwords of the account ``name``."""
         storage.put(self._folder + name, orjson.dumps([*await self.passwords(storage, name), password]))
 
     async def remove(self, storage: View, name: str, password: str) -> None:
-        """Remove a password whose change is complete or has failed, and all older ones."""
+        """Remove a password whose rotation has completed or failed, together with all older ones."""
         passwords = await self.passwords(storage, name)
         if password not in passwords:
             return
-        if left := passwords[passwords.index(password) + 1 :]:
-            storage.put(self._folder + name, orjson.dumps(left))
+        if remaining := passwords[passwords.index(password) + 1 :]:
+            storage.put(self._folder + name, orjson.dumps(remaining))
         else:
             storage.delete(self._folder + name)
 
     def clear(self, storage: View, name: str) -> None:
+        """Delete all pending passwords of the account ``name``."""
         storage.delete(self._folder + name)
 
 
 async def accepted(account: Account, passwords: Sequence[str]) -> str | None:
-    """Return the newest of these passwords that the account has, or None. Raises AccountFailed."""
+    """Return the newest of ``passwords`` that the account accepts, or None. Raises AccountError."""
     for password in reversed(passwords):
         if await account.accepts(password):
             return password
@@ -75,18 +81,21 @@ async def accepted(account: Account, passwords: Sequence[str]) -> str | None:
 
 
 async def complete(account: Account, new: str, old: str) -> bool:
-    """Complete an interrupted change. Returns False if the other system refuses the new password, and still accepts the
-    old one. Raises CaveauError.
+    """Complete an interrupted rotation from the password ``old`` to ``new``.
 
-    The old one alone proves nothing: the other system may still be busy with the change, and finish it later. Repeating
-    the change waits for that.
+    Returns False if the external system rejects the change and still accepts the old password. Raises CaveauError if
+    the outcome remains unknown.
+
+    A working old password is not conclusive: the external system may still be processing the first attempt and finish
+    it later. Repeating the change waits for that attempt.
     """
     if await account.accepts(new):
         return True
     try:
         await account.change(new)
     except (AccountFailed, InvalidRequest) as error:
-        if await account.accepts(new):  # the first change was finished, and a root user has this password
+        # The first attempt has just finished. For a root user, that also makes the retry fail.
+        if await account.accepts(new):
             return True
         if isinstance(error, Refused | InvalidRequest) and await account.accepts(old):
             return False

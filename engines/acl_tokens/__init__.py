@@ -1,6 +1,6 @@
-"""The engines ``consul`` and ``nomad``: ACL tokens that exist for a limited time.
+"""The ``consul`` and ``nomad`` secrets engines, which issue dynamic ACL tokens.
 
-Consul and Nomad have nearly the same API for tokens, which is in ``api``. ``access`` stores how to reach a server, and
-creates its first token if there is none. ``tokens`` has the roles, creates tokens, and deletes them at the end of their
-lease. ``consul`` and ``nomad`` add what is different: the settings, and what a role says about its tokens.
+Consul and Nomad have nearly the same token API; ``api`` is its client. ``access`` stores the connection settings, and
+bootstraps the ACL system if no token is configured. ``tokens`` has the shared routes for roles and credentials.
+``consul`` and ``nomad`` add what differs: the settings, the role fields, and how tokens are created and revoked.
 """

@@ -1,4 +1,4 @@
-"""How to reach a server of Consul or Nomad: ``config/access``."""
+"""Connection settings for a Consul or Nomad server: ``config/access``."""
 
 from __future__ import annotations
 
@@ -40,12 +40,14 @@ class Access(Settings):
 
     @property
     @abstractmethod
-    def url(self) -> str: ...
+    def url(self) -> str:
+        """The base URL of the server, with defaults applied."""
 
     def check(self) -> None:
         check_url("address", self.url)
 
     def warnings(self) -> list[str]:
+        """Return warnings about settings that have no effect."""
         if bool(self.client_cert) == bool(self.client_key):
             return []
         return ["client_cert and client_key have no effect without each other"]
@@ -55,12 +57,12 @@ A = TypeVar("A", bound=Access)
 
 
 def url(address: str, scheme: str = "http") -> str:
-    """Return the URL for an address, which may lack its scheme."""
+    """Return the base URL for ``address``, adding ``scheme`` if the address has none."""
     return (address if "://" in address else f"{scheme}://{address}").rstrip("/")
 
 
 class AccessRoutes(StoredConfig[A]):
-    """Base class of the routes that need the server. ``service``: Consul or Nomad."""
+    """Base class of the routes that call Consul or Nomad. ``service`` is the name of the product."""
 
     service: ClassVar[str]
 
@@ -75,10 +77,10 @@ class AccessRoutes(StoredConfig[A]):
             await self._known[1].close()
 
     async def server(self) -> AclApi:
-        """Return the configured server. Raises InvalidRequest if there is none.
+        """Return the cached API client for the configured server. Raises InvalidRequest if none is configured.
 
-        This reads outside of the request's transaction. Otherwise, requests for tokens would fail whenever the
-        configuration changes.
+        The configuration is read outside the request's transaction. Otherwise, token requests would fail whenever it
+        changes.
         """
         access: A | None = await self.system.transact(self.config)
         if access is None:
@@ -91,17 +93,18 @@ class AccessRoutes(StoredConfig[A]):
             return self._known[1]
 
     async def keep_access(self, req: Request, p: Params, access: A) -> Response | None:
-        """Store the configuration of a request. Raises InvalidRequest.
+        """Store the connection settings. Raises InvalidRequest if they cannot be used.
 
-        Without a token, the stored one is kept. If there is none that works, this creates the first token of the
-        server.
+        If ``access`` has no token and the address is unchanged, the stored token is kept. If there is no valid token,
+        the ACL system of the server is bootstrapped to obtain one.
         """
         old: A | None = await self.config(req.storage)
-        moved = old is None or access.url != old.url
+        address_changed = old is None or access.url != old.url
         warnings = access.warnings()
-        if old is not None and moved and access.token:
+        if old is not None and address_changed and access.token:
             warnings += still_sent(p, "address", "token")
-        if not access.token and old is not None and not moved:  # Terraform never repeats a token that was created here
+        # Terraform never sends a token that was bootstrapped here.
+        if not access.token and old is not None and not address_changed:
             access = replace(access, token=old.token)
             async with self._connected(access) as server:
                 if not await server.is_token_valid():
@@ -110,14 +113,14 @@ class AccessRoutes(StoredConfig[A]):
             access = await self._bootstrapped(req, access)
         try:
             await (await self._open(access)).close()
-        except InvalidRequest as error:  # as in Vault, the right certificates may follow
+        except InvalidRequest as error:  # Only a warning, as in Vault: valid certificates may be written later.
             warnings.append(str(error))
         req.storage.put(KEY, access.dump())
         req.notify(f"{self.service.lower()}/config-write")
         return Response(warnings=warnings) if warnings else None
 
     async def _open(self, access: Access) -> AclApi:
-        """Raises InvalidRequest."""
+        """Create an API client. Raises InvalidRequest if the TLS certificates are invalid."""
         tls = None
         if access.url.startswith("https:"):
             client = f"{access.client_cert}\n{access.client_key}" if access.client_cert and access.client_key else ""
@@ -127,6 +130,7 @@ class AccessRoutes(StoredConfig[A]):
 
     @asynccontextmanager
     async def _connected(self, access: Access) -> AsyncIterator[AclApi]:
+        """Yield a temporary API client for ``access``, and close it afterwards."""
         server = await self._open(access)
         try:
             yield server
@@ -134,25 +138,30 @@ class AccessRoutes(StoredConfig[A]):
             await server.close()
 
     @contextmanager
-    def noting_refusal(self, secret: str) -> Iterator[None]:
-        """Remember that the server has refused the request in the block, so that nothing has to be recovered.
-        ``secret``: what identifies it in its intent."""
+    def noting_refusal(self, intent_key: str) -> Iterator[None]:
+        """Record it if the server rejects the request in the block, so that recovery can skip its intent.
+
+        ``intent_key`` is the value that identifies the request in that intent.
+        """
         try:
             yield
         except Refused:
-            self._refused.add(secret)
+            self._refused.add(intent_key)
             raise
 
-    def was_refused(self, secret: str) -> bool:
-        """Return whether the server has refused this request, and forget it."""
-        found = secret in self._refused
-        self._refused.discard(secret)
-        return found
+    def was_refused(self, intent_key: str) -> bool:
+        """Return whether a rejection was recorded for ``intent_key``, and clear that record."""
+        rejected = intent_key in self._refused
+        self._refused.discard(intent_key)
+        return rejected
 
-    # The first token of a server
+    # ACL bootstrap
 
     async def _bootstrapped(self, req: Request, access: A) -> A:
-        """Return the configuration with a token that may do everything. Raises InvalidRequest."""
+        """Bootstrap the ACL system, and return ``access`` with the new management token.
+
+        Raises InvalidRequest if the server rejects the bootstrap.
+        """
         access = replace(access, token=str(uuid4()))
         async with self._connected(access) as server:
             try:
@@ -164,7 +173,7 @@ class AccessRoutes(StoredConfig[A]):
 
     @recover("bootstrap")
     async def keep_first_token(self, req: Request, intent: Intent) -> None:
-        """Store the first token of a server if the request that has created it failed. It can be created only once."""
+        """Store the bootstrap token if the request that created it failed, because bootstrapping works only once."""
         access: A = cast("A", from_stored(self.record, tuples(intent.details)))
         if self.was_refused(access.token):
             return

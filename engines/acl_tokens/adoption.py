@@ -1,4 +1,4 @@
-"""Takes over the settings and roles of Vault's engines for Consul and Nomad. The servers are not asked anything."""
+"""Migrates the settings and roles of Vault's Consul and Nomad engines, without contacting Consul or Nomad."""
 
 from __future__ import annotations
 
@@ -17,19 +17,21 @@ _OF_NOMAD_ROLES = {"global", "policies", "type"}
 
 
 async def adopt(engine: Consul | Nomad, old: OldMount, new: NewMount) -> None:
+    """Migrate the settings and roles of a Consul or Nomad mount from ``old`` to ``new``."""
     await (_adopt_consul if isinstance(engine, Consul) else _adopt_nomad)(old, new)
 
 
 async def _adopt_consul(old: OldMount, new: NewMount) -> None:
+    """Migrate the connection settings and roles of a Consul mount."""
     if stored := old.json(_ACCESS):
         with reported(new, _ACCESS):
             await new.put(KEY, ConsulAccess(**{name: stored.get(name) or "" for name in ConsulAccess.specs()}).dump())
-    for place in old.keys("policy/"):
-        name = place.removeprefix("policy/")
+    for key in old.keys("policy/"):
+        name = key.removeprefix("policy/")
         with reported(new, f"roles/{name}"):
-            stored = old.json(place)
+            stored = old.json(key)
             report_unknown(new, f"roles/{name}", stored, _OF_CONSUL_ROLES)
-            services = stored.get("service_identities") or ()  # a text before Vault 1.11
+            services = stored.get("service_identities") or ()  # A string before Vault 1.11.
             role = ConsulRole(
                 consul_policies=tuple(stored.get("policies") or ()),
                 consul_roles=tuple(stored.get("consul_roles") or ()),
@@ -47,18 +49,19 @@ async def _adopt_consul(old: OldMount, new: NewMount) -> None:
 
 
 async def _adopt_nomad(old: OldMount, new: NewMount) -> None:
+    """Migrate the connection settings, lease settings and roles of a Nomad mount."""
     if stored := old.json(_ACCESS):
         with reported(new, _ACCESS):
             length = stored.get("max_token_name_length") or 0
-            texts = {name: stored.get(name) or "" for name in NomadAccess.specs()}
-            await new.put(KEY, NomadAccess(**texts | {"max_token_name_length": length}).dump())
+            settings = {name: stored.get(name) or "" for name in NomadAccess.specs()}
+            await new.put(KEY, NomadAccess(**settings | {"max_token_name_length": length}).dump())
     if stored := old.json(_LIFETIME):
         with reported(new, _LIFETIME):
             lifetime = Lifetime(seconds(stored.get("ttl")), seconds(stored.get("max_ttl")))
             await new.put(LEASE, lifetime.dump())
-    for place in old.keys("role/"):
-        with reported(new, place):
-            stored = old.json(place)
-            report_unknown(new, place, stored, _OF_NOMAD_ROLES)
+    for key in old.keys("role/"):
+        with reported(new, key):
+            stored = old.json(key)
+            report_unknown(new, key, stored, _OF_NOMAD_ROLES)
             role = NomadRole(tuple(stored.get("policies") or ()), bool(stored.get("global")), stored["type"])
-            await new.put(place, role.dump())
+            await new.put(key, role.dump())

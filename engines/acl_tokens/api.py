@@ -1,5 +1,6 @@
-"""The API for ACL tokens of Consul and Nomad (developer.hashicorp.com/consul/api-docs/acl and
-developer.hashicorp.com/nomad/api-docs/acl)."""
+"""Client for the ACL token APIs of Consul and Nomad (developer.hashicorp.com/consul/api-docs/acl and
+developer.hashicorp.com/nomad/api-docs/acl).
+"""
 
 from __future__ import annotations
 
@@ -18,18 +19,21 @@ from ...framework.messages import NOTHING
 from ...framework.retries import ApiRetries
 
 _FORBIDDEN, _NOT_FOUND = 403, 404
-_GONE = re.compile("ACL not found|nonexistent token")  # Consul and Nomad have no status for this
-_NO_TOKEN = "failed to parse signed token"  # Nomad answers 500 to texts that cannot be a token
+_GONE = re.compile("ACL not found|nonexistent token")  # Consul and Nomad have no status code for this.
+_NO_TOKEN = "failed to parse signed token"  # Nomad returns 500 for a malformed token.
 _LONGEST_REASON = 500
 _LONGEST_LIST = 256 << 20  # bytes; about half a million tokens
 
 
 class Refused(ApiError):
-    """The request has certainly had no effect."""
+    """The request was rejected or never sent, so it definitely had no effect."""
 
 
 class AclApi:
-    """Requests to one server with one token. ``service``: Consul or Nomad. ``tls``: None trusts the system's CAs."""
+    """API client for one server, authenticated with one token.
+
+    ``service`` is "Consul" or "Nomad". If ``tls`` is None, the system's CAs are trusted.
+    """
 
     def __init__(self, service: str, url: str, token: str, tls: SSLContext | None = None) -> None:
         self._service, self._url = service, url
@@ -43,36 +47,39 @@ class AclApi:
             raise ApiError(f"{self._service} has answered without a token")
         return created
 
-    async def delete_token(self, accessor: str, place: Mapping[str, str] = NOTHING) -> None:
-        """Delete a token, if there is one. ``place``: its namespace and partition. Raises ApiError."""
+    async def delete_token(self, accessor: str, scope: Mapping[str, str] = NOTHING) -> None:
+        """Delete a token if it exists. ``scope`` has its namespace and partition. Raises ApiError."""
         try:
-            await self.ask("DELETE", f"acl/token/{quote(accessor, safe='')}", place=place)
+            await self.ask("DELETE", f"acl/token/{quote(accessor, safe='')}", place=scope)
         except ApiError as error:
-            # Consul says the same if it does not know the token of this request
+            # Consul returns the same error if the token that authenticates this request is unknown.
             if not _GONE.search(str(error)) or not await self.is_token_valid():
                 raise
 
     async def create_legacy_token(self, secret: str, name: str, rules: str) -> None:
-        """Create a token of Consul with rules of its own. Consul 1.11 and later refuse this. Raises ApiError."""
+        """Create a legacy Consul token with inline rules. Raises ApiError; Consul 1.11 and later reject this."""
         await self.ask("PUT", "acl/create", {"ID": secret, "Name": name, "Type": "client", "Rules": rules})
 
     async def delete_legacy_token(self, secret: str) -> None:
-        """Delete such a token, if there is one. Raises ApiError."""
+        """Delete a legacy Consul token if it exists. Raises ApiError."""
         await self.ask("PUT", f"acl/destroy/{quote(secret, safe='')}")
 
     async def token_names(self) -> dict[str, str]:
-        """Return the accessors of all tokens, by their names. Raises ApiError."""
+        """Return a mapping from name to accessor for all tokens. Raises ApiError."""
         tokens = await self.ask("GET", "acl/tokens", longest=_LONGEST_LIST)
         return {token["Name"]: token["AccessorID"] for token in tokens}
 
     async def bootstrap(self, secret: str) -> str:
-        """Create the first token of the server, which may do everything. It gets this ``secret``, unless the server is
-        so old that it chooses one itself. Returns the secret. Raises ApiError, also if there was a first token once."""
+        """Bootstrap the ACL system, and return the secret of the initial management token.
+
+        The token gets ``secret``, unless the server is too old to support that and generates its own. Raises ApiError,
+        for example if the ACL system has already been bootstrapped.
+        """
         created = await self.ask("PUT", "acl/bootstrap", {"BootstrapSecret": secret})
         return str(created["SecretID"])
 
     async def is_token_valid(self) -> bool:
-        """Return whether the server knows the token of these requests. Raises ApiError."""
+        """Return whether the server accepts the token of this client. Raises ApiError."""
         try:
             await self.ask("GET", "acl/token/self")
         except ApiError as error:
@@ -85,9 +92,10 @@ class AclApi:
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, place: Mapping[str, str] = NOTHING,
         longest: int = 1 << 20,
     ) -> Any:  # fmt: skip
-        """Send a request and return the JSON value of the answer; None if it is empty. Raises ApiError.
+        """Send a request and return the decoded JSON response, or None if the body is empty.
 
-        It is sent again only if the server has refused it because it gets too many requests.
+        The request is retried only if it was rate limited. Raises RequestRejected if it definitely had no effect, and
+        ApiError for other failures.
         """
         url = f"{self._url}/v1/{path}" + (f"?{urlencode(place)}" if place else "")
         raw = None if body is None else orjson.dumps(body)
@@ -97,12 +105,12 @@ class AclApi:
                 retries=partial(ApiRetries, repeatable=False),
             )  # fmt: skip
         except TransportError as error:
-            kind = Refused if isinstance(error, ConnectError) else ApiError
-            raise kind(f"{self._service} cannot be reached: {error}") from None
+            error_type = Refused if isinstance(error, ConnectError) else ApiError
+            raise error_type(f"{self._service} cannot be reached: {error}") from None
         if response.status >= 300:
             reason = " ".join(response.body.decode(errors="replace").split())[:_LONGEST_REASON]
-            kind = Refused if response.status < 500 else ApiError
-            raise kind(f"{self._service} answered {response.status}: {reason}", response.status)
+            error_type = Refused if response.status < 500 else ApiError
+            raise error_type(f"{self._service} answered {response.status}: {reason}", response.status)
         try:
             return orjson.loads(response.body) if response.body else None
         except ValueError:

@@ -1,4 +1,4 @@
-"""The engine for Consul."""
+"""The Consul secrets engine."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .access import Access, url
 from .tokens import TokenRoutes
 
 _GLOBAL_MANAGEMENT = "00000000-0000-0000-0000-000000000001"
-"""The policy that every Consul has, and that allows everything."""
+"""The ID of Consul's built-in global-management policy, which allows everything."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,12 +35,13 @@ class AccessParams(Params, fields_of=ConsulAccess):
 
 
 def _identities(raw: Any) -> list[str]:
-    return [each.strip() for text in STRINGS.parse(raw) for each in text.split(";") if each.strip()]
+    """Parse a list of service identities, in which each string may hold several separated by semicolons."""
+    return [identity.strip() for text in STRINGS.parse(raw) for identity in text.split(";") if identity.strip()]
 
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    """A role as stored."""
+    """A stored Consul role."""
 
     consul_policies: Annotated[tuple[str, ...], Field("Policies of the tokens.", aliases=("policies",))] = ()
     consul_roles: Annotated[tuple[str, ...], Field("Roles of the tokens in Consul.")] = ()
@@ -77,6 +78,7 @@ class Role(Settings):
             )
 
     def warnings(self) -> list[str]:
+        """Return warnings about management tokens and legacy policies."""
         if self.token_type == "management":
             return ["the tokens may do everything: token_type=management is the policy global-management"]
         if self.policy:
@@ -84,18 +86,21 @@ class Role(Settings):
         return []
 
     def wire(self) -> dict[str, Any]:
-        shown = Settings.wire(self) | {"lease": self.ttl}
-        return {name: value for name, value in shown.items() if value not in ((), "") or name in _ALWAYS_SHOWN}
+        """Return the role as API response data, omitting most empty fields."""
+        data = Settings.wire(self) | {"lease": self.ttl}
+        return {name: value for name, value in data.items() if value not in ((), "") or name in _ALWAYS_SHOWN}
 
     @property
     def place(self) -> dict[str, str]:
-        """The parameters of requests for the tokens, once these exist."""
-        place = {"ns": self.consul_namespace, "partition": self.partition}
-        return {name: value for name, value in place.items() if value}
+        """The query parameters (namespace and partition) that requests for this role's existing tokens need."""
+        scope = {"ns": self.consul_namespace, "partition": self.partition}
+        return {name: value for name, value in scope.items() if value}
 
     def token(self) -> dict[str, Any]:
-        """Return what Consul has to know about a new token. Each version refuses settings that it does not know yet, so
-        there are none that are empty."""
+        """Return the request body that creates a token for this role.
+
+        Empty fields are omitted, because older Consul versions reject fields that they do not know.
+        """
         policies = [{"Name": name} for name in self.consul_policies]
         if self.token_type == "management":
             policies = [{"ID": _GLOBAL_MANAGEMENT}]
@@ -115,11 +120,13 @@ _ALWAYS_SHOWN = ("consul_namespace", "partition")
 
 
 def _service(text: str) -> dict[str, Any]:
+    """Convert ``NAME`` or ``NAME:DC1,DC2`` to a service identity for the Consul API."""
     name, _, datacenters = text.partition(":")
     return {"ServiceName": name} | ({"Datacenters": datacenters.split(",")} if datacenters else {})
 
 
 def _node(text: str) -> dict[str, Any]:
+    """Convert ``NAME:DATACENTER`` to a node identity for the Consul API."""
     name, _, datacenter = text.partition(":")
     return {"NodeName": name, "Datacenter": datacenter}
 
@@ -127,14 +134,17 @@ def _node(text: str) -> dict[str, Any]:
 class RoleParams(RoleName, fields_of=Role):
     @classmethod
     def load(cls, body: Mapping[str, Any], captures: Mapping[str, str]) -> tuple[Self, list[str]]:
-        """Terraform always sends both names of ``consul_policies``, and uses only one of them."""
+        """Parse the parameters, using ``policies`` if ``consul_policies`` is empty.
+
+        Terraform always sends both names, but fills in only one of them.
+        """
         if body.get("policies") and not body.get("consul_policies"):
             body = {**body, "consul_policies": body["policies"]}
         return super().load(body, captures)
 
 
 class Consul(TokenRoutes[ConsulAccess, Role]):
-    """Create ACL tokens of Consul on demand. A token is deleted when its lease ends."""
+    """Generate Consul ACL tokens on demand. A token is deleted when its lease expires or is revoked."""
 
     service = "Consul"
     record = ConsulAccess
@@ -143,20 +153,20 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
 
     @read("config/access")
     async def read_access(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how Consul is reached, without secrets."""
+        """Read the Consul connection settings, without secrets."""
         access = await self.config(req.storage)
-        if access is None:  # Terraform's provider crashes if there is no answer
+        if access is None:  # Terraform's provider crashes on an empty response.
             raise InvalidRequest("there is no Consul server yet: write its address and token to config/access")
         return access.wire()
 
     @update("config/access", external=True)
     async def write_access(self, req: Request, p: AccessParams) -> Response | None:
-        """Configure how to reach Consul. Settings that are missing get their defaults."""
+        """Configure the connection to Consul. Omitted settings are reset to their defaults."""
         return await self.keep_access(req, p, ConsulAccess.given(p))
 
     @update("roles/{name:account}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or replace a role. Settings that are missing get their defaults."""
+        """Create or replace a role. Omitted settings are reset to their defaults."""
         role = Role.given(p)
         self.store_role(req, p.name, role)
         warnings = role.warnings()
@@ -188,24 +198,24 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
     @renew("legacy")
     @renew("token")
     async def renew_token(self, req: Request, lease: Lease, increment: int) -> Lease:
-        """Extend a lease by the current lifetime of the role. Consul itself need not know."""
+        """Renew a lease with the current TTLs of its role. This needs no request to Consul."""
         role = await self.role_to_renew(req.storage, lease.internal["role"])
         return replace(lease, ttl=role.ttl, max_ttl=role.max_ttl)
 
     @revoke("token", external=True)
     async def delete_token(self, req: Request, lease: Lease) -> None:
-        """Delete a token."""
-        accessor, place = lease.internal["accessor"], lease.internal["place"]
+        """Delete the Consul token of a lease."""
+        accessor, scope = lease.internal["accessor"], lease.internal["place"]
         if self.was_refused(accessor):
             return
-        if place is None:  # the old server has not stored it
+        if scope is None:  # A migrated lease: the old server did not store the scope.
             role = await self.role(req.storage, lease.internal["role"])
-            place = role.place if role else {}
-        await (await self.server()).delete_token(accessor, place)
+            scope = role.place if role else {}
+        await (await self.server()).delete_token(accessor, scope)
 
     @revoke("legacy", external=True)
     async def delete_legacy_token(self, req: Request, lease: Lease) -> None:
-        """Delete a token with rules of its own."""
+        """Delete the legacy Consul token (one with inline rules) of a lease."""
         if not self.was_refused(lease.internal["token"]):
             await (await self.server()).delete_legacy_token(lease.internal["token"])
 

@@ -1,4 +1,4 @@
-"""The engine for Nomad."""
+"""The Nomad secrets engine."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class AccessParams(Params, fields_of=NomadAccess):
 
 @dataclass(frozen=True, slots=True)
 class Lifetime(Settings):
-    """The lifetime of all tokens, as stored."""
+    """The stored lease settings (``config/lease``), which apply to all tokens."""
 
     ttl: Annotated[int, Field("Lifetime of a token; 0: that of the mount.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum lifetime of a token; 0: that of the mount.", SECONDS)] = 0
@@ -65,7 +65,7 @@ class LifetimeParams(Params, fields_of=Lifetime):
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    """A role as stored."""
+    """A stored Nomad role."""
 
     policies: Annotated[tuple[str, ...], Field("Policies of the tokens.")] = ()
     global_: Annotated[bool, Field("The tokens are valid in all regions.")] = False
@@ -88,7 +88,7 @@ class RoleParams(RoleName, fields_of=Role):
 
 
 class Nomad(TokenRoutes[NomadAccess, Role]):
-    """Create ACL tokens of Nomad on demand. A token is deleted when its lease ends."""
+    """Generate Nomad ACL tokens on demand. A token is deleted when its lease expires or is revoked."""
 
     service = "Nomad"
     record = NomadAccess
@@ -97,12 +97,12 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
 
     @classmethod
     def offers(cls, declaration: Declaration) -> bool:
-        """Nomad's roles are at ``role/``, and not at ``roles/``."""
+        """Exclude the inherited ``roles/`` routes, because Nomad's roles are at ``role/``."""
         return not declaration.template.startswith("roles")
 
     @read("config/access")
     async def read_access(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how Nomad is reached, without secrets."""
+        """Read the Nomad connection settings, without secrets."""
         return existing(await self.config(req.storage)).wire()
 
     async def access_exists(self, req: Request, p: Params) -> bool:
@@ -110,33 +110,33 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
 
     @update("config/access", exists="access_exists", external=True)
     async def write_access(self, req: Request, p: AccessParams) -> Response | None:
-        """Configure how to reach Nomad. Other settings than ``max_token_name_length`` stay as they are if they are
-        missing."""
+        """Configure the connection to Nomad. Omitted settings keep their values, except ``max_token_name_length``."""
         old = await self.config(req.storage) or NomadAccess()
         return await self.keep_access(req, p, replace(old, max_token_name_length=0).changed(p))
 
     @delete("config/access")
     async def delete_access(self, req: Request, p: NoParams) -> None:
-        """Forget how to reach Nomad. Tokens cannot be deleted any more, not even when their leases end."""
+        """Delete the Nomad connection settings. Tokens can then no longer be revoked, even when their leases expire."""
         req.storage.delete(KEY)
 
     async def lifetime(self, storage: ReadView) -> Lifetime | None:
+        """Return the stored lease settings, or None if there are none."""
         raw = await storage.get(LEASE)
         return None if raw is None else Lifetime.load(raw)
 
     @read("config/lease")
     async def read_lifetime(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the lifetime of tokens."""
+        """Read the TTL and maximum TTL of tokens."""
         return existing(await self.lifetime(req.storage)).wire()
 
     @update("config/lease")
     async def write_lifetime(self, req: Request, p: LifetimeParams) -> None:
-        """Set the lifetime of tokens. Settings that are missing get their defaults."""
+        """Set the TTL and maximum TTL of tokens. Omitted settings are reset to their defaults."""
         req.storage.put(LEASE, Lifetime.given(p).dump())
 
     @delete("config/lease")
     async def delete_lifetime(self, req: Request, p: NoParams) -> None:
-        """Use the lifetime of the mount again."""
+        """Delete the lease settings, so that tokens use the TTLs of the mount again."""
         req.storage.delete(LEASE)
 
     @list_("role")
@@ -146,55 +146,61 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
 
     @read("role/{name:account}")
     async def read_one_role(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show a role."""
+        """Read a role."""
         return await self.read_role(req, p)
 
     @delete("role/{name:account}", loses="nothing")
     async def delete_one_role(self, req: Request, p: RoleName) -> None:
-        """Delete a role. Its tokens remain until their leases end."""
+        """Delete a role. Its tokens remain valid until their leases expire or are revoked."""
         await self.delete_role(req, p)
 
     @update("role/{name:account}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
-        """Create or change a role. Settings other than ``type`` stay as they are if they are missing."""
+        """Create or update a role. Omitted settings keep their values, except ``type``."""
         old = await self.role(req.storage, p.name) or Role()
-        kept = replace(old, type=p.type, policies=old.policies if p.type == "client" else ())
-        self.store_role(req, p.name, kept.changed(p))
+        base_role = replace(old, type=p.type, policies=old.policies if p.type == "client" else ())
+        self.store_role(req, p.name, base_role.changed(p))
 
     async def issue(self, req: Request, name: str, role: Role) -> Response:
         server = await self.server()
         access = await self.system.transact(self.config)
-        longest = access.max_token_name_length if access and access.max_token_name_length > 0 else _LONGEST_NAME
-        unique = shortened(self.token_name("vault-{}-{}-{}", name, req), longest)
-        with self.noting_refusal(unique):
-            await req.intend("token", {"name": unique})
+        max_name_length = access.max_token_name_length if access and access.max_token_name_length > 0 else _LONGEST_NAME
+        token_name = shortened(self.token_name("vault-{}-{}-{}", name, req), max_name_length)
+        with self.noting_refusal(token_name):
+            await req.intend("token", {"name": token_name})
             token = await server.create_token(
-                {"Name": unique, "Type": role.type, "Policies": role.policies, "Global": role.global_}
+                {"Name": token_name, "Type": role.type, "Policies": role.policies, "Global": role.global_}
             )
-        lifetime = await self.system.transact(self.lifetime) or Lifetime()
+        lease_config = await self.system.transact(self.lifetime) or Lifetime()
         return Response(
             data={"secret_id": token["SecretID"], "accessor_id": token["AccessorID"]},
             lease=Lease(
-                "token", lifetime.ttl, lifetime.max_ttl, internal={"accessor": token["AccessorID"], "role": name}
+                "token",
+                lease_config.ttl,
+                lease_config.max_ttl,
+                internal={"accessor": token["AccessorID"], "role": name},
             ),
         )
 
     @renew("token")
     async def renew_token(self, req: Request, lease: Lease, increment: int) -> Lease:
-        """Extend a lease by the current lifetime of tokens. Nomad itself need not know."""
-        if "role" in lease.internal:  # older leases do not know it
+        """Renew a lease with the current lease settings. This needs no request to Nomad."""
+        if "role" in lease.internal:  # Older leases do not record their role.
             await self.role_to_renew(req.storage, lease.internal["role"])
-        lifetime = await self.lifetime(req.storage) or Lifetime()
-        return replace(lease, ttl=lifetime.ttl, max_ttl=lifetime.max_ttl)
+        lease_config = await self.lifetime(req.storage) or Lifetime()
+        return replace(lease, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl)
 
     @revoke("token", external=True)
     async def delete_token(self, req: Request, lease: Lease) -> None:
-        """Delete a token."""
+        """Delete the Nomad token of a lease."""
         await (await self.server()).delete_token(lease.internal["accessor"])
 
     @recover("token")
     async def delete_lost_token(self, req: Request, intent: Intent) -> None:
-        """Delete the token of a request that has failed. Nomad chooses the accessor, so only the name is known."""
+        """Delete the token that a failed request may have created.
+
+        The token is looked up by name, because Nomad chooses the accessor.
+        """
         name = intent.details["name"]
         if self.was_refused(name):
             return

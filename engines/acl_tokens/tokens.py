@@ -1,4 +1,4 @@
-"""Tokens and the roles behind them, as far as they are the same for Consul and Nomad."""
+"""The token and role routes that the Consul and Nomad engines share."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ R = TypeVar("R", bound=Settings)
 
 
 class TokenRoutes(AccessRoutes[A], RoleRoutes[R], Generic[A, R]):
-    """Base class of both engines."""
+    """Base class of the Consul and Nomad engines."""
 
     @read("creds/{name}", writes=True, external=True)
     async def create_token(self, req: Request, p: RoleName) -> Response:
-        """Create a token. It is deleted when its lease ends."""
+        """Generate a token for a role. The token is deleted when its lease expires or is revoked."""
         event = f"{self.event_family}/creds-create"
         with telling_failure(self.system, [event], req.path, {"name": p.name}):
             role = await self.system.transact(lambda view: self.role(view, p.name))
@@ -35,7 +35,9 @@ class TokenRoutes(AccessRoutes[A], RoleRoutes[R], Generic[A, R]):
     async def issue(self, req: Request, name: str, role: R) -> Response:
         """Create a token for the role ``name``, and return it with its lease."""
 
-    def token_name(self, form: str, role: str, req: Request) -> str:
-        """Return a name that no other token has. ``form`` has places for the role, the client and the time."""
+    def token_name(self, template: str, role: str, req: Request) -> str:
+        """Return a unique token name. ``template`` is formatted with the role, the client's display name and the
+        time.
+        """
         nanoseconds = int(self.clock.time() * 1000) * 10**6 + randbelow(10**6)
-        return form.format(role, req.client.display_name if req.client else "", nanoseconds)
+        return template.format(role, req.client.display_name if req.client else "", nanoseconds)

@@ -1,9 +1,9 @@
-"""The database secrets engine: users of databases that exist for a limited time, and passwords that change.
+"""The database secrets engine: dynamic credentials, static roles and root credential rotation.
 
-``servers`` holds one class for each kind of database. ``connections`` stores how to reach a database, as a
-``connection``, and ``roles`` which users may be created there. ``credentials`` creates them and removes them at the end
-of their lease. ``static_roles`` keeps the password of an existing user and changes it on time, and ``root_users`` does
-the same for the user of a connection. ``credential_types`` generates what users log in with.
+``servers`` has one plugin class for each kind of database. ``connection`` defines a stored connection, and
+``connection_routes`` manages them. ``roles`` defines which users may be created. ``credentials`` creates those users,
+and drops them when their leases expire or are revoked. ``static_roles`` rotates the passwords of existing users, and
+``root_users`` that of a connection's own user. ``credential_types`` generates passwords, keys and certificates.
 """
 
 from .database import Database

@@ -1,4 +1,4 @@
-"""A user of a database whose password or key changes."""
+"""Adapts a database user to the ``Account`` protocol, so that its password or key can be rotated."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from .servers import DatabaseServer, Refused
 
 @dataclass(frozen=True, slots=True)
 class DatabaseAccount:
-    """``statements`` change the password; without them, those of the database do. ``credential_type``: what the user
-    logs in with. ``old``: its password until now, if that is known."""
+    """A database user whose credential is rotated.
+
+    ``statements`` are the rotation statements; if they are empty, the plugin's defaults are used. ``old_password`` is
+    the password before the rotation, if it is known.
+    """
 
     server: DatabaseServer
     username: str
@@ -24,11 +27,14 @@ class DatabaseAccount:
         return await self.server.accepts(self.username, password)
 
     async def change(self, password: str) -> None:
-        known = known_part(self.credential_type, password)
-        await self.server.set_credential(self.statements, self.username, known)
+        credential = known_part(self.credential_type, password)
+        await self.server.set_credential(self.statements, self.username, credential)
         if self.statements and self.old and not self.server.names_users and await self._unchanged(password):
             raise Refused(f"the password of {self.username[:64]!r} has not changed: check rotation_statements")
 
     async def _unchanged(self, new: str) -> bool:
-        """Return whether the user still has the old password. A user who may not log in from here accepts neither."""
+        """Return whether the user still has the old password rather than ``new``.
+
+        Both are tested, because a user that may not log in from this host accepts neither.
+        """
         return not await self.accepts(new) and await self.accepts(self.old)

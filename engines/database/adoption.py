@@ -1,7 +1,7 @@
-"""Takes over the connections, roles and passwords of Vault and OpenBao. Databases are not asked anything.
+"""Migrates the connections, roles and passwords of a Vault or OpenBao mount, without contacting the databases.
 
-The old server has no list of the next rotations: they follow from the last ones. Its write-ahead log (``wal/``) has new
-passwords that a database may already have, although their change was interrupted.
+The old server does not store when the next rotations are due, so that is computed from the last ones. Its write-ahead
+log (``wal/``) holds the passwords of interrupted rotations, which a database may already have.
 """
 
 from __future__ import annotations
@@ -32,39 +32,41 @@ _OF_CONNECTIONS = {
 
 
 async def adopt(engine: Database, old: OldMount, new: NewMount) -> None:
-    for place in old.keys("config/"):
-        with reported(new, place):
-            stored = old.json(place)
-            report_unknown(new, place, stored, _OF_CONNECTIONS)
+    """Migrate the connections, roles, static roles and pending root passwords from ``old`` to ``new``."""
+    for key in old.keys("config/"):
+        with reported(new, key):
+            stored = old.json(key)
+            report_unknown(new, key, stored, _OF_CONNECTIONS)
             connection = _connection(stored).scheduled(Connection(), engine.clock.time())
 
-            async def keep_connection(storage: View, place: str = place, connection: Connection = connection) -> None:
-                engine.root.keep(storage, place.removeprefix("config/"), Connection(), connection)
+            async def store_connection(storage: View, key: str = key, connection: Connection = connection) -> None:
+                engine.root.keep(storage, key.removeprefix("config/"), Connection(), connection)
 
-            await new.run(keep_connection)
-            checked = connection.with_user("user", "password") if connection.self_managed else connection
-            server = await engine.opened(checked)  # a problem is reported, but the connection stays
+            await new.run(store_connection)
+            test_connection = connection.with_user("user", "password") if connection.self_managed else connection
+            server = await engine.opened(test_connection)  # An error is reported, but the connection is still migrated.
             await server.close()
-    for place in old.keys("role/"):
-        name = place.removeprefix("role/")
+    for key in old.keys("role/"):
+        name = key.removeprefix("role/")
         with reported(new, f"roles/{name}"):
-            await new.put(place, orjson.dumps(await _role(old.json(place))))
+            await new.put(key, orjson.dumps(await _role(old.json(key))))
     interrupted = _interrupted(old, new)
-    for place in old.keys("static-role/"):
-        name = place.removeprefix("static-role/")
+    for key in old.keys("static-role/"):
+        name = key.removeprefix("static-role/")
         with reported(new, f"static-roles/{name}"):
-            role = await _static_role(old.json(place))
+            role = await _static_role(old.json(key))
             await _adopt_static_role(engine, new, name, role, interrupted.get(name))
-    for change in _log_entries(old, "rotateRootWALKey"):
+    for wal_entry in _log_entries(old, "rotateRootWALKey"):
 
-        async def keep(storage: View, change: Mapping[str, Any] = change) -> None:
-            await engine.root.pending.add(storage, change["ConnectionName"], change["NewPassword"])
+        async def store_pending(storage: View, wal_entry: Mapping[str, Any] = wal_entry) -> None:
+            await engine.root.pending.add(storage, wal_entry["ConnectionName"], wal_entry["NewPassword"])
 
-        if change.get("NewPassword"):
-            await new.run(keep)
+        if wal_entry.get("NewPassword"):
+            await new.run(store_pending)
 
 
 def _connection(stored: Mapping[str, Any]) -> Connection:
+    """Convert a connection from Vault's storage format."""
     return Connection(
         plugin_name=stored["plugin_name"],
         plugin_version=stored.get("plugin_version") or "",
@@ -82,7 +84,7 @@ def _connection(stored: Mapping[str, Any]) -> Connection:
 
 
 async def _role(stored: Mapping[str, Any]) -> Role:
-    """Raises InvalidRequest."""
+    """Convert a dynamic role from Vault's storage format. Raises InvalidRequest if it is invalid."""
     kind, config = await _credentials(stored)
     return Role(
         db_name=stored["db_name"],
@@ -98,7 +100,7 @@ async def _role(stored: Mapping[str, Any]) -> Role:
 
 
 async def _static_role(stored: Mapping[str, Any]) -> StaticRole:
-    """Raises InvalidRequest."""
+    """Convert a static role from Vault's storage format. Raises InvalidRequest if it is invalid."""
     kind, config = await _credentials(stored)
     account = stored["static_account"]
     schedule = account.get("rotation_schedule") or ""
@@ -117,44 +119,45 @@ async def _static_role(stored: Mapping[str, Any]) -> StaticRole:
 
 
 async def _credentials(stored: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
-    """The type of credentials, and its settings. Raises InvalidRequest."""
+    """Return the credential type and ``credential_config`` of a Vault role. Raises InvalidRequest if invalid."""
     kind = TYPES[stored.get("credential_type") or 0]
-    given = {name: str(value) for name, value in (stored.get("credential_config") or {}).items()}
-    return kind, await check_config(kind, given)
+    config = {name: str(value) for name, value in (stored.get("credential_config") or {}).items()}
+    return kind, await check_config(kind, config)
 
 
 def _statements(stored: Mapping[str, Any], name: str) -> tuple[str, ...]:
+    """Return one kind of statements of a Vault role, such as "creation" or "revocation"."""
     return tuple((stored.get("statements") or {}).get(name) or ())
 
 
 def _log_entries(old: OldMount, kind: str) -> list[Mapping[str, Any]]:
-    """The interrupted changes of one kind, the oldest first."""
-    entries = [old.json(place) or {} for place in old.keys("wal/")]
+    """Return the data of the write-ahead log entries of type ``kind``, oldest first."""
+    entries = [old.json(key) or {} for key in old.keys("wal/")]
     entries.sort(key=lambda entry: entry.get("created_at") or 0)
     return [entry["data"] for entry in entries if entry.get("type") == kind]
 
 
 def _interrupted(old: OldMount, new: NewMount) -> dict[str, tuple[float, str]]:
-    """The interrupted changes of static roles, by their names: the time of the change before it, and the new secret."""
-    found = {}
-    for change in _log_entries(old, "staticRotationKey"):
-        name = change["role_name"]
+    """Return the interrupted static role rotations, as role name to (time of the previous rotation, new secret)."""
+    rotations = {}
+    for wal_entry in _log_entries(old, "staticRotationKey"):
+        name = wal_entry["role_name"]
         with reported(new, f"static-roles/{name}"):
-            secret = change.get("new_password") or b64decode(change.get("new_private_key") or b"").decode()
-            found[name] = parse_rfc3339(change["last_vault_rotation"]), secret
-    return found
+            secret = wal_entry.get("new_password") or b64decode(wal_entry.get("new_private_key") or b"").decode()
+            rotations[name] = parse_rfc3339(wal_entry["last_vault_rotation"]), secret
+    return rotations
 
 
 async def _adopt_static_role(
     engine: Database, new: NewMount, name: str, role: StaticRole, interrupted: tuple[float, str] | None
 ) -> None:
-    """Store a role with the time of its next rotation, which is now if the last one was interrupted."""
-    repeat = interrupted is not None and interrupted[0] > 0 and interrupted[0] >= role.rotated
-    role = replace(role, due=engine.clock.time() if repeat else role.due_after(role.rotated))
+    """Store a static role and schedule its next rotation, which is due immediately if the last was interrupted."""
+    needs_retry = interrupted is not None and interrupted[0] > 0 and interrupted[0] >= role.rotated
+    role = replace(role, due=engine.clock.time() if needs_retry else role.due_after(role.rotated))
 
-    async def keep(storage: View) -> None:
+    async def store_role(storage: View) -> None:
         engine.static.keep(storage, name, None, role)
-        if interrupted is not None and repeat:
+        if interrupted is not None and needs_retry:
             await engine.static.pending.add(storage, name, interrupted[1])
 
-    await new.run(keep)
+    await new.run(store_role)

@@ -1,4 +1,4 @@
-"""Client certificates for users of databases. ``credential_types`` imports this module when it is needed."""
+"""Client certificates for database users. ``credential_types`` imports this module lazily."""
 
 from __future__ import annotations
 
@@ -26,45 +26,52 @@ from .servers import Credential
 _REQUIRED = ("ca_cert", "ca_private_key", "key_type", "common_name_template")
 _NUMBERS = ("key_bits", "signature_bits")
 _KEY_TYPES = ("rsa", "ec", "ed25519")
-_EARLIER_SECONDS = 30.0  # certificates begin this long ago, as clocks differ
+_EARLIER_SECONDS = 30.0  # Allows for clock skew.
 
 
-async def check_config(given: Mapping[str, str]) -> dict[str, Any]:
-    """Return the ``credential_config`` of a role, with its defaults. Raises InvalidRequest."""
+async def check_config(config: Mapping[str, str]) -> dict[str, Any]:
+    """Validate a ``client_certificate`` credential config, and return it with defaults applied.
+
+    Raises InvalidRequest if it is invalid.
+    """
     try:
-        if missing := [name for name in _REQUIRED if not given.get(name)]:
+        if missing := [name for name in _REQUIRED if not config.get(name)]:
             raise InvalidRequest(f"client_certificate needs {missing[0]}")
-        if given["key_type"] not in _KEY_TYPES:
-            raise InvalidRequest(f"key_type must be rsa, ec or ed25519, not {given['key_type'][:64]!r}")
-        numbers = {name: _number(name, given.get(name) or "0") for name in _NUMBERS}
-        numbers["key_bits"] = check_kind(given["key_type"], numbers["key_bits"])
+        if config["key_type"] not in _KEY_TYPES:
+            raise InvalidRequest(f"key_type must be rsa, ec or ed25519, not {config['key_type'][:64]!r}")
+        numbers = {name: _number(name, config.get(name) or "0") for name in _NUMBERS}
+        numbers["key_bits"] = check_kind(config["key_type"], numbers["key_bits"])
         check_signature_bits(numbers["signature_bits"])
-        render(given["common_name_template"], {"DisplayName": "token", "RoleName": "role"}, 0.0)
-        authority = pem.certificate(given["ca_cert"])
-        private = await pem.private_key(given["ca_private_key"])
-        if authority.public_key() != private.public_key():
+        render(config["common_name_template"], {"DisplayName": "token", "RoleName": "role"}, 0.0)
+        ca_cert = pem.certificate(config["ca_cert"])
+        ca_key = await pem.private_key(config["ca_private_key"])
+        if ca_cert.public_key() != ca_key.public_key():
             raise InvalidRequest("ca_private_key is not the key of ca_cert")
     except InvalidRequest as error:
         raise InvalidRequest(f"credential_config: {error}") from None
-    return {**given, **numbers, "signature_bits": numbers["signature_bits"] or 256}
+    return {**config, **numbers, "signature_bits": numbers["signature_bits"] or 256}
 
 
 def _number(name: str, text: str) -> int:
+    """Parse the value of the setting ``name`` as an integer of at most six digits. Raises InvalidRequest otherwise."""
     if not text.isascii() or not text.isdigit() or len(text) > 6:
         raise InvalidRequest(f"{name} must be a number, not {text[:64]!r}")
     return int(text)
 
 
 async def issue(
-    config: Mapping[str, Any], common_name: str, begins: float, ends: float
+    config: Mapping[str, Any], common_name: str, not_before: float, not_after: float
 ) -> tuple[Credential, dict[str, str]]:
-    """Issue a certificate for ``common_name`` and return it with its private key. The times are in seconds since the
-    epoch. Raises InvalidRequest."""
-    authority = Issuer("", "", pem.certificate(config["ca_cert"]).public_bytes(Encoding.DER))
-    if authority.ends <= begins:
-        raise InvalidRequest(f"the ca_cert of the role expired at {rfc3339(authority.ends)}: replace it")
-    key = await run_in_thread(pem.stored_private_key, config["ca_private_key"])
-    own = await generate(config["key_type"], config["key_bits"])
+    """Issue a client certificate for ``common_name``, signed by the role's CA.
+
+    Returns the credential for the database and the response data, which includes the private key. The times are in
+    seconds since the epoch. Raises InvalidRequest if the CA has expired or the name is too long.
+    """
+    issuer = Issuer("", "", pem.certificate(config["ca_cert"]).public_bytes(Encoding.DER))
+    if issuer.ends <= not_before:
+        raise InvalidRequest(f"the ca_cert of the role expired at {rfc3339(issuer.ends)}: replace it")
+    ca_key = await run_in_thread(pem.stored_private_key, config["ca_private_key"])
+    client_key = await generate(config["key_type"], config["key_bits"])
     try:
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
     except ValueError:
@@ -74,12 +81,14 @@ async def issue(
         (x509.KeyUsage(True, False, False, False, False, False, False, False, False), True),
         (x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), False),
     ]
-    valid = Lifetime(begins - _EARLIER_SECONDS, ends)
-    plan = CertificateTemplate(subject, own.public_key(), valid, extensions)
-    how = algorithm(key, config["signature_bits"])
-    certificate = await certificate_builder.sign_certificate(plan, new_serial(), authority, Urls(), key, how)
+    validity = Lifetime(not_before - _EARLIER_SECONDS, not_after)
+    template = CertificateTemplate(subject, client_key.public_key(), validity, extensions)
+    signature_algorithm = algorithm(ca_key, config["signature_bits"])
+    certificate = await certificate_builder.sign_certificate(
+        template, new_serial(), issuer, Urls(), ca_key, signature_algorithm
+    )
     return Credential(subject=subject.rfc4514_string()), {
         "client_certificate": pem.encode(certificate) + "\n",
-        "private_key": private_text(own, Encoding.PEM, as_pkcs8=True).decode(),
+        "private_key": private_text(client_key, Encoding.PEM, as_pkcs8=True).decode(),
         "private_key_type": config["key_type"],
     }

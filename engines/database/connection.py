@@ -1,4 +1,4 @@
-"""A connection as stored, and what is shown of it.
+"""The stored configuration of a database connection, and the redaction of its secrets.
 
 ``details`` are the settings of the plugin, which the API calls ``connection_details``.
 """
@@ -35,8 +35,7 @@ _PLACEHOLDERS = ("{{password}}", "'{{password}}'")
 
 @dataclass(frozen=True, slots=True)
 class Connection(AutomatedRotation):
-    """A connection as stored. ``details`` are the settings of the plugin. The password that changes is that of the root
-    user."""
+    """A stored connection. ``details`` are the plugin's settings. The rotation schedule applies to the root user."""
 
     plugin_name: Annotated[str, Field("Kind of database, such as postgresql-database-plugin.")] = ""
     plugin_version: Annotated[str, Field("Version of a registered plugin. Others have one version.")] = ""
@@ -49,7 +48,8 @@ class Connection(AutomatedRotation):
         bool, Field("Leave the passwords of users as they are when their static roles are created.")
     ] = False
     details: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    verify_connection: bool = later_field(True, ignorable=True)  # before changes are stored
+    # Whether to verify the connection before changes are stored.
+    verify_connection: bool = later_field(True, ignorable=True)
 
     @classmethod
     def load(cls, raw: bytes) -> Connection:
@@ -59,18 +59,18 @@ class Connection(AutomatedRotation):
         return to_stored(self)
 
     def allow(self, role: str) -> None:
-        """Raise InvalidRequest if a role may not use the connection."""
+        """Raise InvalidRequest if ``role`` is not in the connection's ``allowed_roles``."""
         if not matches(role, self.allowed_roles):
             raise InvalidRequest(f'"{role}" is not an allowed role')
 
     @property
     def settings(self) -> bytes:
-        """What the plugin gets. Changes of other settings need no new connections to the database."""
+        """The serialized plugin name, version and details. The plugin must be reopened only if these change."""
         return dumps([self.plugin_name, self.plugin_version, self.details])
 
     @property
     def root_user(self) -> str:
-        """The user whose password can be changed. Raises InvalidRequest if there is none."""
+        """The name of the root user. Raises InvalidRequest if the settings do not allow its password to be rotated."""
         username, url = str(self.details.get("username") or ""), str(self.details.get("connection_url") or "")
         if not username or (url and "{{password}}" not in url):
             raise InvalidRequest(
@@ -81,19 +81,21 @@ class Connection(AutomatedRotation):
 
     @property
     def self_managed(self) -> bool:
-        """Whether there is no root user, so that the users of static roles change their own passwords."""
+        """Whether the connection has no root user, so that the users of static roles rotate their own passwords."""
         return is_set(self.details, "self_managed")
 
     def with_user(self, username: str, password: str) -> Connection:
+        """Return a copy of the connection that logs in as ``username``."""
         return replace(self, details={**self.details, "username": username, "password": password})
 
     @property
     def automated(self) -> dict[str, Any]:
-        """The settings that say when the root password is changed."""
+        """The settings for automatic rotation of the root password."""
         names = ("rotation_period", "rotation_schedule", "rotation_window", "disable_automated_rotation")
         return {name: getattr(self, name) for name in names}
 
     def wire(self) -> dict[str, Any]:
+        """Return the connection as API response data, with secrets redacted."""
         return {
             "allowed_roles": self.allowed_roles,
             "connection_details": shown(self.details),
@@ -107,61 +109,67 @@ class Connection(AutomatedRotation):
         }
 
 
-def merged(old: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings after a request. ``password`` is stored without the escapes of URLs that ``disable_escaping``
-    announces, because a new root password will have none."""
-    details = {**old, **given}
-    if "password" in given and "://" in str(details.get("connection_url")) and is_set(details, "disable_escaping"):
-        details["password"] = unquote(str(given["password"]))
+def merged(old: Mapping[str, Any], updates: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the plugin settings ``old`` with ``updates`` applied.
+
+    With ``disable_escaping``, a password for a URL arrives percent-encoded. It is stored decoded, for consistency with
+    rotated root passwords, which are never encoded.
+    """
+    details = {**old, **updates}
+    if "password" in updates and "://" in str(details.get("connection_url")) and is_set(details, "disable_escaping"):
+        details["password"] = unquote(str(updates["password"]))
     return details
 
 
 def is_set(details: Mapping[str, Any], name: str) -> bool:
-    """Return whether a setting is true. The plugin refuses values that are neither true nor false."""
+    """Return whether a boolean plugin setting is true. Invalid values count as false; the plugin rejects them."""
     with contextlib.suppress(ValueError):
         return parse_bool(details.get(name, False))
     return False
 
 
 def shown(details: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings without secrets. As in Vault, ``tls_certificate_key`` is shown."""
-    found = {name: value for name, value in details.items() if name not in _HIDDEN}
-    for name in _FILES & found.keys():
-        if "PRIVATE KEY" in str(found[name]):  # the text, and not the path of its file
-            del found[name]
-    if "connection_url" in found:
-        found["connection_url"] = without_password(str(found["connection_url"]))
-    return found
+    """Return the plugin settings without secrets. As in Vault, ``tls_certificate_key`` is not removed."""
+    redacted = {name: value for name, value in details.items() if name not in _HIDDEN}
+    for name in _FILES & redacted.keys():
+        if "PRIVATE KEY" in str(redacted[name]):  # The setting holds the key itself rather than a file path.
+            del redacted[name]
+    if "connection_url" in redacted:
+        redacted["connection_url"] = without_password(str(redacted["connection_url"]))
+    return redacted
 
 
 def without_password(address: str) -> str:
-    """Hide a password in a URL, or in keywords and values, unless it is only a placeholder."""
+    """Mask the password in a URL or key/value connection string, unless it is the ``{{password}}`` placeholder."""
     keywords = _KEYWORDS.match(address)
     if keywords:
-        address = _IN_KEYWORDS.sub(lambda found: _hidden(found, found[1], found[2]), address)
+        address = _IN_KEYWORDS.sub(lambda match: _hidden(match, match[1], match[2]), address)
     if not keywords or _MYSQL.search(address):  # the name of a MySQL user can look like a keyword
-        address = _IN_URL.sub(lambda found: _hidden(found, found[1] or found[3], found[2] or found[4]), address)
+        address = _IN_URL.sub(lambda match: _hidden(match, match[1] or match[3], match[2] or match[4]), address)
     return address
 
 
-def _hidden(found: re.Match[str], before: str, password: str) -> str:
-    return found[0] if password in _PLACEHOLDERS else f"{before}xxxxx"
+def _hidden(match: re.Match[str], prefix: str, password: str) -> str:
+    """Return the replacement for a password match: ``prefix`` and a mask, or the match itself for a placeholder."""
+    return match[0] if password in _PLACEHOLDERS else f"{prefix}xxxxx"
 
 
-def warnings_about(details: Mapping[str, Any], given: Mapping[str, Any]) -> list[str]:
-    """Return warnings about the settings of a connection that show secrets, or lack one. ``given``: those in the
-    request."""
-    found = []
+def warnings_about(details: Mapping[str, Any], updates: Mapping[str, Any]) -> list[str]:
+    """Return warnings about plugin settings that expose secrets or lack a password.
+
+    ``details`` are all settings of the connection, and ``updates`` are those in the request.
+    """
+    warnings = []
     address = str(details.get("connection_url", ""))
     if "{{password}}" in address and not details.get("password") and not is_set(details, "self_managed"):
-        found.append("password is missing: the database cannot be used without it")
+        warnings.append("password is missing: the database cannot be used without it")
     if without_password(address) != address:
-        found.append(
+        warnings.append(
             "Password found in connection_url, use a templated url to enable root rotation and prevent read "
             "access to password information."
         )
-    if given.get("tls_certificate_key"):
-        found.append(
+    if updates.get("tls_certificate_key"):
+        warnings.append(
             "tls_certificate_key contains a private key, and everybody who may read this connection can see it."
         )
-    return found
+    return warnings

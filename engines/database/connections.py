@@ -1,4 +1,4 @@
-"""Connections to databases: ``config/NAME``, ``reset`` and ``reload``."""
+"""Routes for database connections (``config/NAME``, ``reset`` and ``reload``), and the cache of open plugins."""
 
 from __future__ import annotations
 
@@ -56,9 +56,11 @@ class ConnectionParams(ConnectionName, fields_of=Connection):
 
 
 class ConnectionRoutes(AccountEngine):
+    """Manages the connections of a mount, and caches an open plugin instance (``DatabaseServer``) for each."""
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._servers: dict[str, tuple[bytes, DatabaseServer]] = {}  # by name, with the settings that they have
+        self._servers: dict[str, tuple[bytes, DatabaseServer]] = {}  # By name, with the settings they were opened with.
         self._closing = tasks.Group()
         self._ending = asyncio.Event()
         self.root = RootPasswords(self)
@@ -69,59 +71,65 @@ class ConnectionRoutes(AccountEngine):
             self._close(name)
         await asyncio.gather(*self._closing, return_exceptions=True)
 
-    # For the other resources
+    # Methods that the other routes use
 
     async def connect(self, name: str, user: tuple[str, str] | None = None) -> tuple[Connection, DatabaseServer]:
-        """Return a connection and its server, which stays open. Raises InvalidRequest. ``user``: the name and password
-        of the static role that asks. It logs in itself if the connection is self-managed, and so has no root user.
+        """Return the connection ``name`` and its cached plugin instance, which the caller must not close.
 
-        This reads outside of the request's transaction. Otherwise, requests that use the connection would fail whenever
+        ``user`` is the username and password of the calling static role. It is used to log in if the connection is
+        self-managed, and so has no root user. Raises InvalidRequest if the connection is missing or invalid.
+
+        The connection is read outside the request's transaction. Otherwise, requests that use it would fail whenever
         its settings or its root password change.
         """
         connection = await self.system.transact(lambda view: self.stored(view, name))
         if connection.self_managed:
             return await self._connect_as(name, connection, user)
-        known = self._servers.get(name)
-        if known is not None and known[0] == connection.settings:
-            return connection, known[1]
-        async with self.root.lock(name):  # a server that is opened during a change would have the old password
+        cached = self._servers.get(name)
+        if cached is not None and cached[0] == connection.settings:
+            return connection, cached[1]
+        async with self.root.lock(name):  # An instance opened during a rotation would have the old password.
             return await self.reconnect(name)
 
     async def reconnect(self, name: str) -> tuple[Connection, DatabaseServer]:
-        """Like ``connect``, for those who already have the lock to change the root password."""
+        """Return the connection and its plugin instance like ``connect``, for callers that hold the root rotation
+        lock.
+        """
         connection = await self.system.transact(lambda view: self.stored(view, name))
         if connection.self_managed:
             raise InvalidRequest(f"the connection {name!r} is self-managed, so it has no root user")
-        known = self._servers.get(name)
-        if known is None or known[0] != connection.settings:
+        cached = self._servers.get(name)
+        if cached is None or cached[0] != connection.settings:
             server = await self._open(name, connection)
             self._close(name, _FINISH_SECONDS)  # its settings have changed
-            known = self._servers[name] = connection.settings, server
-        return connection, known[1]
+            cached = self._servers[name] = connection.settings, server
+        return connection, cached[1]
 
     async def _connect_as(
         self, name: str, connection: Connection, user: tuple[str, str] | None
     ) -> tuple[Connection, DatabaseServer]:
-        """Log in to a self-managed connection as ``user``."""
+        """Return a self-managed connection and a cached plugin instance that logs in as ``user``."""
         if user is None:
             raise InvalidRequest(f"the connection {name!r} is self-managed: only static roles can use it")
-        key, own = f"{name}/{user[0]}", connection.with_user(*user)
-        known = self._servers.get(key)
-        if known is None or known[0] != own.settings:
-            server = await self.opened(own)
+        key, user_connection = f"{name}/{user[0]}", connection.with_user(*user)
+        cached = self._servers.get(key)
+        if cached is None or cached[0] != user_connection.settings:
+            server = await self.opened(user_connection)
             self._close(key, _FINISH_SECONDS)
-            known = self._servers[key] = own.settings, server
-        return connection, known[1]
+            cached = self._servers[key] = user_connection.settings, server
+        return connection, cached[1]
 
     def keep_open(self, name: str, server: DatabaseServer, connection: Connection) -> None:
-        """Go on with a server that already uses the changed settings of its connection."""
+        """Keep ``server`` cached under the updated settings of ``connection``, which it already uses."""
         if name in self._servers and self._servers[name][1] is server:
             self._servers[name] = connection.settings, server
 
     @contextlib.contextmanager
     def changing_root(self, name: str) -> Iterator[None]:
-        """If the block fails, the next request opens the server again, and so finds out which password the database
-        accepts."""
+        """Evict the cached plugin instance if the root rotation in the block fails.
+
+        The next request then reopens it, and so finds out which password the database accepts.
+        """
         try:
             yield
         except BaseException:
@@ -129,7 +137,9 @@ class ConnectionRoutes(AccountEngine):
             raise
 
     async def _open(self, name: str, connection: Connection) -> DatabaseServer:
-        """Open a server. If a change of the root password was interrupted, find out which one the database accepts."""
+        """Open a plugin instance with the root password that works, which is a pending one after some failed
+        rotations.
+        """
         server = await self.opened(connection)
         pending = await self.system.transact(lambda view: self.root.pending.passwords(view, name))
         if not pending:
@@ -145,8 +155,10 @@ class ConnectionRoutes(AccountEngine):
         return await self.opened(replace(connection, details={**connection.details, "password": password}))
 
     async def opened(self, connection: Connection, *, new: bool = False) -> DatabaseServer:
-        """Return a new server with the settings of a connection. ``new``: see ``System.database_plugin``. Raises
-        InvalidRequest if the settings are wrong."""
+        """Create an uncached instance of the connection's built-in or external plugin.
+
+        For ``new``, see ``System.database_plugin``. Raises InvalidRequest if the settings are invalid.
+        """
         registered = await self.system.database_plugin(connection.plugin_name, connection.plugin_version, new=new)
         if registered is None:
             return await asyncio.to_thread(
@@ -155,35 +167,40 @@ class ConnectionRoutes(AccountEngine):
         return (await asyncio.to_thread(_program_server))(connection.details, *registered)
 
     async def stored(self, storage: View, name: str) -> Connection:
-        """Return a connection. Raises InvalidRequest if there is none."""
+        """Load the connection ``name`` from storage. Raises InvalidRequest if it does not exist."""
         raw = await storage.get(f"config/{name}")
         if raw is None:
             raise InvalidRequest(f'failed to find entry for connection with name: "{name}"')
         return Connection.load(raw)
 
     async def new_secret(self, kind: str, config: Mapping[str, Any], connection: Connection) -> str:
-        """Generate a password or a private RSA key, as the ``credential_config`` of a role says. Raises
-        InvalidRequest."""
+        """Generate a password or an RSA private key according to a role's credential type and ``credential_config``.
+
+        Raises InvalidRequest if the password policy cannot be used.
+        """
         if kind != "password":
             return await new_rsa_key(config)
         policy = config.get("password_policy") or connection.password_policy
         return await passwords.generate(self.system, policy)
 
     def _close_all(self, name: str) -> None:
-        """Close the server of a connection, and those of its static roles if it is self-managed."""
-        for key in [each for each in self._servers if each.partition("/")[0] == name]:
+        """Close the plugin instances of a connection, including those of its static roles if it is self-managed."""
+        for key in [cache_key for cache_key in self._servers if cache_key.partition("/")[0] == name]:
             self._close(key)
 
-    def _close(self, name: str, seconds: float = 0.0) -> None:
-        """Close a server, after some ``seconds`` in which other requests can finish their work with it."""
+    def _close(self, name: str, grace_seconds: float = 0.0) -> None:
+        """Evict a plugin instance from the cache, and close it in the background after a grace period.
+
+        The grace period lets requests in flight finish with it.
+        """
 
         async def close(server: DatabaseServer) -> None:
-            await wait_at_most(seconds, self._ending)
+            await wait_at_most(grace_seconds, self._ending)
             await server.close()
 
-        known = self._servers.pop(name, None)
-        if known is not None:
-            self._closing.begin(close(known[1]))
+        cached = self._servers.pop(name, None)
+        if cached is not None:
+            self._closing.begin(close(cached[1]))
 
     # Routes
 
@@ -197,12 +214,12 @@ class ConnectionRoutes(AccountEngine):
 
     @read("config/{name}")
     async def read_connection(self, req: Request, p: ConnectionName) -> dict[str, Any]:
-        """Show a connection without its password."""
+        """Read a connection, without its password."""
         raw = await req.storage.get(f"config/{p.name}")
         if raw is None:
             raise NotFound
-        connection, known = Connection.load(raw), self._servers.get(p.name)
-        running = (known and known[1].version) or connection.plugin_version
+        connection, cached = Connection.load(raw), self._servers.get(p.name)
+        running = (cached and cached[1].version) or connection.plugin_version
         return connection.wire() | ({"running_plugin_version": running} if running else {})
 
     async def connection_exists(self, req: Request, p: ConnectionName) -> bool:
@@ -210,17 +227,21 @@ class ConnectionRoutes(AccountEngine):
 
     @update("config/{name}", exists="connection_exists")
     async def write_connection(self, req: Request, p: ConnectionParams) -> Response | None:
-        """Create or change a connection. Settings that are missing stay as they are."""
+        """Create or update a connection. Omitted settings keep their values."""
         async with self.root.writing(req.storage, p.name):
             return await self._write_connection(req, p)
 
     async def _write_connection(self, req: Request, p: ConnectionParams) -> Response | None:
+        """Merge the request into the stored connection, validate the result with the plugin, and store it.
+
+        The caller holds the root rotation lock.
+        """
         raw = await req.storage.get(f"config/{p.name}")
         old = Connection() if raw is None else Connection.load(raw)
-        given = given_schedule({name: getattr(p, name) for name in p.given - {"name", "verify_connection"}})
+        updates = given_schedule({name: getattr(p, name) for name in p.given - {"name", "verify_connection"}})
         details = {name: value for name, value in p.extra.items() if name not in ConnectionParams.specs}
-        verified = old.verify_connection if raw and "verify_connection" not in p.given else p.verify_connection
-        connection = replace(old, **given, details=merged(old.details, details), verify_connection=verified)
+        should_verify = old.verify_connection if raw and "verify_connection" not in p.given else p.verify_connection
+        connection = replace(old, **updates, details=merged(old.details, details), verify_connection=should_verify)
         if not connection.plugin_name:
             raise InvalidRequest("empty plugin name")
         connection = self._scheduled(old, connection)
@@ -253,9 +274,9 @@ class ConnectionRoutes(AccountEngine):
             raise InvalidRequest(f"error creating database object: error verifying connection: {error}") from None
         except InvalidRequest as error:
             raise InvalidRequest(f"error creating database object: {error}") from None
-        if server.version:  # later ones that are registered must be chosen
+        if server.version:  # Pin the version, so that one registered later must be selected explicitly.
             connection = replace(connection, plugin_version=server.version)
-        if server.stored is not None:  # an interrupted change of the password is completed later
+        if server.stored is not None:  # Keep the stored password: an interrupted rotation is completed later.
             unchanged = {name: value for name, value in connection.details.items() if name == "password"}
             connection = replace(connection, details={**server.stored, **unchanged})
         self.root.keep(req.storage, p.name, old, connection)
@@ -266,11 +287,14 @@ class ConnectionRoutes(AccountEngine):
         return Response(warnings=warnings) if warnings else None
 
     def _scheduled(self, old: Connection, new: Connection) -> Connection:
-        """Compute when the root password changes next, if its schedule is new. Raises InvalidRequest."""
+        """Validate the rotation schedule, and return ``new`` with the time of its next root rotation.
+
+        The time is recomputed only if the schedule has changed. Raises InvalidRequest if it is invalid.
+        """
         new.check()
         scheduled = new.scheduled(old, self.clock.time())
         if scheduled.due != old.due:
-            _ = new.root_user  # there must be one
+            _ = new.root_user  # Raises if there is no root user to rotate.
         return scheduled
 
     @delete("config/{name}")
@@ -295,36 +319,39 @@ class ConnectionRoutes(AccountEngine):
 
     @update("reload/{plugin_name}", writes=False, external=True)
     async def reload_plugin(self, req: Request, p: PluginName) -> dict[str, Any]:
-        """Reset all connections of a plugin."""
-        found = []
+        """Reset all connections that use a plugin."""
+        reloaded = []
         for name in await req.storage.list("config/"):
             raw = await req.storage.get(f"config/{name}")
             if raw is not None and Connection.load(raw).plugin_name == p.plugin_name:
                 self._close_all(name)
-                found.append(name)
+                reloaded.append(name)
                 self.system.notify("database/reload-connection", req.path, partial(about, name))
-        if found:
+        if reloaded:
             self.system.notify("database/reload", req.path, lambda: {"plugin_name": p.plugin_name})
-        return {"connections": found, "count": len(found)}
+        return {"connections": reloaded, "count": len(reloaded)}
 
 
 def _program_server() -> type[DatabaseServer]:
-    """This import takes long, and most servers do not need it."""
+    """Import and return the class for external plugins. The import is slow, and most servers do not need it."""
     from .servers.program import ProgramServer
 
     return ProgramServer
 
 
 def about(name: str) -> dict[str, str]:
-    """The details of events about a connection whose path is not that of the connection."""
+    """Return the event details for the connection ``name``, for events whose path is not ``config/NAME``."""
     return {"name": name, "data_path": f"config/{name}"}
 
 
 def rotation(name: str) -> Event:
+    """Return the event that a root rotation of the connection ``name`` publishes."""
     return Event(["database/root-rotate"], f"rotate-root/{name}", about(name))
 
 
 class RootPasswords(PasswordChanges[Connection]):
+    """Rotates the passwords of the root users of connections."""
+
     kind = "root"
     engine: ConnectionRoutes
 
@@ -349,7 +376,7 @@ class RootPasswords(PasswordChanges[Connection]):
 
     async def check(self, name: str, record: Connection) -> None:
         _, server = await self.engine.reconnect(name)
-        _ = record.root_user  # there must be one
+        _ = record.root_user  # Raises if there is no root user to rotate.
         await server.verify()
 
     async def account(self, name: str, record: Connection) -> DatabaseAccount:

@@ -1,4 +1,4 @@
-"""What users of databases log in with: passwords, RSA keys and client certificates."""
+"""The credential types of database users: passwords, RSA keys and client certificates."""
 
 from __future__ import annotations
 
@@ -28,37 +28,41 @@ _SETTINGS = {
 }  # fmt: skip
 TYPES = tuple(_SETTINGS)
 SECRETS = frozenset({"ca_private_key"})
-"""Settings in ``credential_config`` that are not shown."""
+"""Settings in ``credential_config`` that the API never returns."""
 _RSA_BITS = (2048, 3072, 4096)
 
 
-async def check_config(kind: str, given: Mapping[str, str]) -> dict[str, Any]:
-    """Return the ``credential_config`` of a role, with its defaults, and without settings that its type does not have.
-    Raises InvalidRequest."""
-    given = {name: value for name, value in given.items() if name in _SETTINGS[kind]}
+async def check_config(kind: str, config: Mapping[str, str]) -> dict[str, Any]:
+    """Validate the ``credential_config`` for the credential type ``kind``, and return it with defaults applied.
+
+    Settings that do not belong to the type are dropped. Raises InvalidRequest if a setting is invalid.
+    """
+    config = {name: value for name, value in config.items() if name in _SETTINGS[kind]}
     if kind == "client_certificate":
-        certificates = await asyncio.to_thread(_certificates)  # importing takes long
-        checked: dict[str, Any] = await certificates.check_config(given)
+        certificates = await asyncio.to_thread(_certificates)  # The import is slow.
+        checked: dict[str, Any] = await certificates.check_config(config)
         return checked
     if kind == "password":
-        return dict(given)
-    bits, form = given.get("key_bits") or "2048", given.get("format") or "pkcs8"
+        return dict(config)
+    bits, key_format = config.get("key_bits") or "2048", config.get("format") or "pkcs8"
     if bits not in map(str, _RSA_BITS):
         raise InvalidRequest(f"credential_config: key_bits must be 2048, 3072 or 4096, not {bits[:64]!r}")
-    if form != "pkcs8":
-        raise InvalidRequest(f"credential_config: format must be pkcs8, not {form[:64]!r}")
-    return {"format": form, "key_bits": int(bits)}
+    if key_format != "pkcs8":
+        raise InvalidRequest(f"credential_config: format must be pkcs8, not {key_format[:64]!r}")
+    return {"format": key_format, "key_bits": int(bits)}
 
 
-def config_warnings(kind: str, given: Mapping[str, str]) -> list[str]:
-    """Return a warning if ``credential_config`` has settings without effect."""
-    ignored, known = sorted(given.keys() - _SETTINGS[kind]), ", ".join(sorted(_SETTINGS[kind]))
+def config_warnings(kind: str, config: Mapping[str, str]) -> list[str]:
+    """Return a warning if ``credential_config`` has settings that the credential type ``kind`` ignores."""
+    ignored, supported = sorted(config.keys() - _SETTINGS[kind]), ", ".join(sorted(_SETTINGS[kind]))
     names = ", ".join(name[:64] for name in ignored)
-    return [f"credential_config ignored these unrecognized settings: [{names}]; {kind} has {known}"] if names else []
+    return (
+        [f"credential_config ignored these unrecognized settings: [{names}]; {kind} has {supported}"] if names else []
+    )
 
 
 def check_support(server: DatabaseServer, kind: str) -> None:
-    """Raise InvalidRequest if users of a database cannot log in with this type of credential."""
+    """Raise InvalidRequest if the database does not support the credential type ``kind``."""
     if kind not in server.credential_types:
         raise InvalidRequest(
             f"unsupported credential_type {kind!r}: this database has {', '.join(sorted(server.credential_types))}"
@@ -66,13 +70,13 @@ def check_support(server: DatabaseServer, kind: str) -> None:
 
 
 async def new_rsa_key(config: Mapping[str, Any]) -> str:
-    """Generate a private key, in PEM."""
+    """Generate an RSA private key, and return it as PKCS #8 PEM."""
     key = await make(rsa.generate_private_key, 65537, config["key_bits"])
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 
 
 def known_part(kind: str, secret: str) -> Credential:
-    """Return what the database has to know of a password, or of a private key in PEM."""
+    """Return the credential to send to the database: the password itself, or the public key of a PEM private key."""
     if kind == "password":
         return Credential(secret)
     public = load_pem_private_key(secret.encode(), None, unsafe_skip_rsa_key_validation=True).public_key()
@@ -80,16 +84,19 @@ def known_part(kind: str, secret: str) -> Credential:
 
 
 async def new_certificate(
-    config: Mapping[str, Any], common_name: str, begins: float, ends: float
+    config: Mapping[str, Any], common_name: str, not_before: float, not_after: float
 ) -> tuple[Credential, dict[str, str]]:
-    """Issue a client certificate, and return what the database and the client get. The times are in seconds since the
-    epoch. Raises InvalidRequest."""
+    """Issue a client certificate, and return the credential for the database and the response data for the client.
+
+    The times are in seconds since the epoch. Raises InvalidRequest if the certificate cannot be issued.
+    """
     certificates = await asyncio.to_thread(_certificates)
-    issued: tuple[Credential, dict[str, str]] = await certificates.issue(config, common_name, begins, ends)
+    issued: tuple[Credential, dict[str, str]] = await certificates.issue(config, common_name, not_before, not_after)
     return issued
 
 
 def _certificates() -> Any:
+    """Import and return the ``certificates`` module, which is slow to load."""
     from . import certificates
 
     return certificates

@@ -1,4 +1,4 @@
-"""Users that exist for a limited time: ``creds``."""
+"""Dynamic database credentials: the ``creds`` route, and the renewal and revocation of its leases."""
 
 from __future__ import annotations
 
@@ -21,19 +21,20 @@ from .servers import Credential, DatabaseServer, Refused, Undone
 
 _log = logging.getLogger(__name__)
 _SHORTENED = "the name of the user was shortened to {longest} bytes: use truncate in its template"
-_SLACK_SECONDS = 5  # a user expires in the database this long after the lease
+_SLACK_SECONDS = 5  # A user expires in the database this long after its lease.
 
 
 class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
     @read("creds/{name}", writes=True, external=True)
     async def create_user(self, req: Request, p: RoleName) -> Response:
-        """Create a user of the database. It is removed when its lease ends."""
+        """Generate database credentials for a role. The user is dropped when its lease expires or is revoked."""
         with telling_failure(self.system, ["database/creds-create"], req.path, {"name": p.name}):
             response = await self._create_user(req, p)
         req.notify("database/creds-create", lambda: {"name": p.name})
         return response
 
     async def _create_user(self, req: Request, p: RoleName) -> Response:
+        """Create a database user for the role ``p.name``, and return its credentials with a lease."""
         role = await self._current(p.name)
         if role is None:
             raise InvalidRequest(f"unknown role: {p.name}")
@@ -44,12 +45,12 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         if not (statements or server.names_users):
             raise InvalidRequest("empty creation statements")
         now, config = self.clock.time(), role.credential_config
-        certified = role.credential_type == "client_certificate"
+        uses_certificate = role.credential_type == "client_certificate"
         template = config.get("common_name_template") or connection.details.get("username_template")
         fields = {"DisplayName": req.client.display_name if req.client else "", "RoleName": p.name}
         template = str(template or server.username_template)
-        wanted = render(template, fields, now)
-        username = shortened(wanted, server.longest_name)
+        full_username = render(template, fields, now)
+        username = shortened(full_username, server.longest_name)
         internal = {
             "username": username,
             "role": p.name,
@@ -58,31 +59,32 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
             "rollback_statements": role.rollback_statements,
         }
         # Certificates cannot be extended, so clients get a new user instead.
-        lease = Lease("creds", role.default_ttl, role.max_ttl, renewable=not certified, internal=internal)
-        end = now + self.system.lease_ttl(lease) + _SLACK_SECONDS
-        if certified:
-            credential, data = await new_certificate(config, username, now, end)
+        lease = Lease("creds", role.default_ttl, role.max_ttl, renewable=not uses_certificate, internal=internal)
+        expiration = now + self.system.lease_ttl(lease) + _SLACK_SECONDS
+        if uses_certificate:
+            credential, data = await new_certificate(config, username, now, expiration)
         else:
             secret = await self.new_secret(role.credential_type, config, connection)
             credential, data = known_part(role.credential_type, secret), {role.credential_type: secret}
         if server.names_users:
-            username = await self._create_unnamed(req, server, statements, fields, credential, end, internal)
+            username = await self._create_unnamed(req, server, statements, fields, credential, expiration, internal)
             lease.internal = {**internal, "username": username}
             return Response(data={"username": username, **data}, lease=lease)
         async with self.locks(f"creds/{username.lower()}"):
-            # If the creation failed, the rollback would remove a user who exists already.
+            # Check for an existing user first: if the creation failed, the rollback would drop that user. If the root
+            # user may not check, continue only if the template generates random names.
             try:
                 if await server.exists(username):
                     raise InvalidRequest(f"the user {username!r} exists already: add {{{{random 20}}}} to its template")
             except Refused:
-                if render(template, fields, now) == wanted:
+                if render(template, fields, now) == full_username:
                     raise InvalidRequest(
                         f"the root user may not look whether the user {username!r} exists: add {{{{random 20}}}} to "
                         "its template"
                     ) from None
             await req.intend("creds", internal)
-            await server.create(statements, username, credential, end)
-        warnings = [] if username == wanted else [_SHORTENED.format(longest=server.longest_name)]
+            await server.create(statements, username, credential, expiration)
+        warnings = [] if username == full_username else [_SHORTENED.format(longest=server.longest_name)]
         return Response(data={"username": username, **data}, lease=lease, warnings=warnings)
 
     async def _create_unnamed(
@@ -92,25 +94,25 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         statements: Sequence[str],
         fields: Mapping[str, str],
         credential: Credential,
-        end: float,
+        expiration: float,
         internal: Mapping[str, Any],
     ) -> str:
-        """Create a user whose name is not known before, and return it."""
-        async with self.system.intend("unnamed", {name: internal[name] for name in ("db_name", "role")}) as unnamed:
+        """Create a user through a plugin that chooses the username itself, and return the username."""
+        async with self.system.intend("unnamed", {name: internal[name] for name in ("db_name", "role")}) as intent:
             try:
                 username = await server.create_for(
-                    statements, fields["DisplayName"], fields["RoleName"], credential, end
+                    statements, fields["DisplayName"], fields["RoleName"], credential, expiration
                 )
             except Undone:
-                await self.system.transact(_nothing, settles=unnamed)
+                await self.system.transact(_nothing, settles=intent)
                 raise
             await req.intend("creds", {**internal, "username": username})
-            await self.system.transact(_nothing, settles=unnamed)
+            await self.system.transact(_nothing, settles=intent)
         return username
 
     @recover("unnamed")
     async def report_unnamed(self, req: Request, intent: Intent) -> None:
-        """Tell administrators that there may be a user whose name is not known. Nobody knows its password either."""
+        """Log a warning that an interrupted request may have left a user whose name and password are both unknown."""
         _log.warning(
             "the database %s may have a user of the role %s that nobody needs, created at %s: the plugin has not "
             "answered",
@@ -130,34 +132,38 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
 
     @revoke("creds", external=True)
     async def remove_user(self, req: Request, lease: Lease) -> None:
-        """Remove the user."""
+        """Drop the database user of a lease."""
         statements = await self._removal(lease.internal)
         await self._remove(req, lease.internal, statements["revocation_statements"])
 
     @recover("creds")
     async def undo_creation(self, req: Request, intent: Intent) -> None:
-        """Remove the user of a request that has failed."""
+        """Drop the user that a failed request may have created."""
         statements = await self._removal(intent.details)
         await self._remove(
             req, intent.details, statements["rollback_statements"] or statements["revocation_statements"]
         )
 
     async def _removal(self, details: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the statements that remove a user. They are the current ones of its role, so that wrong ones can be
-        corrected, unless these are for another database by now."""
+        """Return a mapping with the revocation and rollback statements for the user of a lease or intent.
+
+        The role's current statements are preferred, so that incorrect ones can be fixed. Those in ``details`` are used
+        if the role was deleted or now refers to another connection.
+        """
         role = await self._current(details["role"])
         if role is None or role.db_name != details["db_name"]:
             return details
         return {name: getattr(role, name) for name in ("revocation_statements", "rollback_statements")}
 
     async def _current(self, name: str) -> Role | None:
-        """Return a role. This reads outside of the request's transaction, for the same reason as ``connect``."""
+        """Load a role outside the request's transaction, for the same reason as in ``connect``."""
         return await self.system.transact(lambda view: self.role(view, name))
 
     async def _remove(self, req: Request, details: Mapping[str, Any], statements: Sequence[str]) -> None:
+        """Drop the user that ``details`` names, by running ``statements`` on its connection."""
         _, server = await self.connect(details["db_name"])
         await server.drop(statements, details["username"])
 
 
 async def _nothing(view: View) -> None:
-    """Store nothing else."""
+    """Do nothing. This is the body of a transaction that only settles an intent."""

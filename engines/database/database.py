@@ -11,9 +11,9 @@ from .static_roles import StaticRoleRoutes
 
 
 class Database(CredentialRoutes, StaticRoleRoutes, RootUserRoutes):
-    """Create users of databases on demand, and change the passwords of existing ones.
+    """Generate database credentials on demand, and rotate the passwords of existing database users.
 
-    A user that was created on demand is removed when its lease ends.
+    A dynamically created user is dropped when its lease expires or is revoked.
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:

@@ -1,4 +1,4 @@
-"""Roles, which define the users that may be created: ``roles``."""
+"""Dynamic roles, which define the users that may be created: ``roles``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CredentialConfig = Annotated[
 
 
 class CredentialParams(RoleName):
-    """The parameters that ordinary and static roles have in common."""
+    """The parameters that dynamic and static roles have in common."""
 
     db_name: DbName = ""
     credential_type: CredentialType = "password"
@@ -31,7 +31,7 @@ class CredentialParams(RoleName):
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    """A role as stored."""
+    """A stored dynamic role."""
 
     db_name: DbName = ""
     credential_type: CredentialType = "password"
@@ -51,9 +51,9 @@ class Role(Settings):
     max_ttl: Annotated[int, Field("Maximum lifetime of a user; 0: that of the mount.", SECONDS)] = 0
 
     def wire(self) -> dict[str, Any]:
-        shown = Settings.wire(self)
-        del shown["credential_config"]
-        return shown | shown_config(self.credential_config)
+        data = Settings.wire(self)
+        del data["credential_config"]
+        return data | shown_config(self.credential_config)
 
 
 class RoleParams(CredentialParams, fields_of=Role):
@@ -61,16 +61,19 @@ class RoleParams(CredentialParams, fields_of=Role):
 
 
 async def changes(p: CredentialParams, old_type: str) -> dict[str, Any]:
-    """Return the settings that a request contains. Raises InvalidRequest."""
-    given = {name: getattr(p, name) for name in p.given - {"name"}}
-    kind = given.get("credential_type", old_type)
-    if "credential_config" in given or kind != old_type:
-        given["credential_config"] = await check_config(kind, given.get("credential_config", {}))
-    return given
+    """Return the role fields that the request sets, with ``credential_config`` validated.
+
+    ``old_type`` is the role's current credential type. Raises InvalidRequest if the configuration is invalid.
+    """
+    updates = {name: getattr(p, name) for name in p.given - {"name"}}
+    kind = updates.get("credential_type", old_type)
+    if "credential_config" in updates or kind != old_type:
+        updates["credential_config"] = await check_config(kind, updates.get("credential_config", {}))
+    return updates
 
 
 def shown_config(config: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``credential_config`` for the answer to a read, without secrets. It is omitted if it is empty."""
+    """Return the ``credential_config`` field of a read response without secrets, or an empty dict if there is none."""
     return {"credential_config": {k: v for k, v in config.items() if k not in SECRETS}} if config else {}
 
 
@@ -80,7 +83,7 @@ class DatabaseRoles(RoleRoutes[Role]):
 
     @update("roles/{name:account}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or change a role. Settings that are missing stay as they are."""
+        """Create or update a role. Omitted settings keep their values."""
         if await req.storage.get(f"static-role/{p.name}") is not None:
             raise InvalidRequest("Role and Static Role names must be unique")
         old = await self.role(req.storage, p.name) or Role()

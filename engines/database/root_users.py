@@ -1,4 +1,4 @@
-"""The root users of connections: their passwords are changed by ``rotate-root`` and on schedule."""
+"""Root credential rotation for connections: the ``rotate-root`` route and its recovery."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from .connections import ConnectionName, ConnectionRoutes, rotation
 class RootUserRoutes(ConnectionRoutes):
     @update("rotate-root/{name}", external=True)
     async def rotate_root(self, req: Request, p: ConnectionName) -> None:
-        """Give the root user a new password, which only the server knows."""
+        """Rotate the password of the connection's root user. The new password is never returned."""
         event = rotation(p.name)
         with telling_failure(self.system, event.types, event.path, event.details):
-            await self.system.transact(lambda view: self.stored(view, p.name))  # there must be one
+            # Raises if the connection does not exist.
+            await self.system.transact(lambda view: self.stored(view, p.name))
         await self.root.change(p.name)
 
     @recover("root")
     async def settle_root(self, req: Request, intent: Intent) -> None:
-        """Complete a change of the root password that was interrupted."""
+        """Recover an interrupted rotation of the root password."""
         await self.root.settle(intent)

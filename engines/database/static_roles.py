@@ -1,4 +1,4 @@
-"""Existing users whose passwords are changed regularly: ``static-roles``, ``static-creds`` and ``rotate-role``."""
+"""Static roles, which rotate the passwords of existing users: ``static-roles``, ``static-creds``, ``rotate-role``."""
 
 from __future__ import annotations
 
@@ -33,8 +33,11 @@ _UNKNOWN = (
 
 @dataclass(frozen=True, slots=True)
 class StaticRole(AutomatedRotation):
-    """A static role as stored. ``password`` can also be a private key, and is empty as long as nobody has told it.
-    ``rotated``: when it was changed last, in seconds since the epoch."""
+    """A stored static role.
+
+    ``password`` can also be a private key, and is empty while it is unknown. ``rotated`` is the time of the last
+    rotation, in seconds since the epoch.
+    """
 
     db_name: DbName = ""
     username: Annotated[str, Field("An existing user of the database.")] = ""
@@ -81,7 +84,7 @@ class StaticRoleParams(CredentialParams, fields_of=StaticRole):
 
 
 class StaticPasswords(PasswordChanges[StaticRole]):
-    """How the passwords of static roles are stored and changed."""
+    """Stores and rotates the passwords of static roles."""
 
     kind = "static"
     engine: StaticRoleRoutes
@@ -118,7 +121,7 @@ class StaticPasswords(PasswordChanges[StaticRole]):
         return await self.engine.new_secret(record.credential_type, record.credential_config, connection)
 
     def event(self, name: str, record: StaticRole) -> Event:
-        """The first password of a role is not a rotation."""
+        """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["database/static-creds-create", *(["database/rotate"] if record.rotated else [])]
         return Event(types, f"rotate-role/{name}", {"name": name, "data_path": f"static-creds/{name}"})
 
@@ -139,7 +142,7 @@ class StaticRoleRoutes(ConnectionRoutes):
 
     @read("static-roles/{name}")
     async def read_static_role(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show a static role without the password."""
+        """Read a static role, without its password."""
         role = await self.static_role(req.storage, p.name)
         if role is None:
             raise NotFound
@@ -150,8 +153,9 @@ class StaticRoleRoutes(ConnectionRoutes):
 
     @update("static-roles/{name}", exists="static_role_exists", external=True)
     async def write_static_role(self, req: Request, p: StaticRoleParams) -> Response | None:
-        """Create or change a static role. When it is created, the user gets a new password, unless skip_import_rotation
-        is set."""
+        """Create or update a static role. Creating one rotates the user's password, unless skip_import_rotation is
+        set.
+        """
         if await req.storage.get(f"role/{p.name}") is not None:
             raise InvalidRequest("Role and Static Role names must be unique")
         old = await self.static_role(req.storage, p.name)
@@ -164,13 +168,14 @@ class StaticRoleRoutes(ConnectionRoutes):
             raise InvalidRequest("cannot update static account username: create another static role")
         if role.credential_type != old.credential_type:
             raise InvalidRequest("cannot update the credential type of a static account: create another static role")
-        if role.schedule() != old.schedule():  # the past times of a new cron expression do not count
+        if role.schedule() != old.schedule():  # Past occurrences of a new cron expression do not count.
             role = replace(role, due=role.due_after(self.clock.time() if role.rotation_schedule else role.rotated))
         warnings = config_warnings(role.credential_type, p.credential_config)
         if (role.db_name, role.password) != (old.db_name, old.password):
             _, server = await self.server_of(p.name, role)
             password_warnings = await _password_warnings(server, role, p.name)
-            if password_warnings and old.password:  # such as the first password, in a script that runs again
+            # Keep the stored password, e.g. if a script is rerun with the original one.
+            if password_warnings and old.password:
                 role = replace(role, password=old.password)
             warnings += password_warnings
         self.static.keep(req.storage, p.name, old, role)
@@ -178,6 +183,7 @@ class StaticRoleRoutes(ConnectionRoutes):
         return Response(warnings=warnings) if warnings else None
 
     async def _create_static_role(self, req: Request, p: StaticRoleParams, role: StaticRole) -> Response | None:
+        """Store a new static role, and rotate its password unless ``skip_import_rotation`` applies."""
         raw = await req.storage.get(f"config/{role.db_name}")
         connection = Connection() if raw is None else Connection.load(raw)
         if "skip_import_rotation" not in p.given:
@@ -197,7 +203,8 @@ class StaticRoleRoutes(ConnectionRoutes):
             await self.system.transact(create)
             warnings += password_warnings if role.skip_import_rotation else []
         if not role.skip_import_rotation:
-            # Without a root user, nobody could help if the server died and the role was not stored yet.
+            # A self-managed role is stored before its first rotation. Otherwise, a crash could lose its password, and
+            # there is no root user to reset it.
             await self.static.change(p.name, None if connection.self_managed else role)
         self.system.notify("database/static-role-create", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
@@ -214,9 +221,9 @@ class StaticRoleRoutes(ConnectionRoutes):
 
     @read("static-creds/{name}")
     async def read_static_credentials(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show the current password of a static role's user."""
+        """Read the current credentials of a static role."""
 
-        async def look(view: View) -> tuple[StaticRole, list[str]]:
+        async def load_state(view: View) -> tuple[StaticRole, list[str]]:
             role = await self.static_role(view, p.name)
             if role is None:
                 raise InvalidRequest(f"unknown role: {p.name}")
@@ -224,8 +231,8 @@ class StaticRoleRoutes(ConnectionRoutes):
             connection.allow(p.name)
             return role, await self.static.pending.passwords(view, p.name)
 
-        # One transaction: between two reads, a change could end, and the old password would be shown.
-        role, pending = await self.system.transact(look)
+        # Use one transaction: a rotation could finish between two reads, and the old password would be returned.
+        role, pending = await self.system.transact(load_state)
         password = await self.static.current(p.name, role, pending)
         if not password:
             raise InvalidRequest(_UNKNOWN.format(name=p.name))
@@ -239,19 +246,21 @@ class StaticRoleRoutes(ConnectionRoutes):
 
     @update("rotate-role/{name}", external=True)
     async def rotate_role(self, req: Request, p: RoleName) -> None:
-        """Change the password of a static role's user now."""
+        """Rotate the password of a static role immediately."""
         if await self.static_role(req.storage, p.name) is None:
             raise InvalidRequest("no static role found for role name")
         await self.static.change(p.name)
 
     @recover("static")
     async def settle_password(self, req: Request, intent: Intent) -> None:
-        """Make the database and the stored role agree after a change of the password was interrupted."""
+        """Recover an interrupted rotation, so that the database and the stored role have the same password."""
         await self.static.settle(intent)
 
     async def server_of(self, name: str, role: StaticRole) -> tuple[Connection, DatabaseServer]:
-        """Return the connection of a role, which must allow it, and its server, which must have the user. Raises
-        InvalidRequest."""
+        """Return the connection and plugin instance of a static role, after checking that the role is usable.
+
+        Raises InvalidRequest if, for example, the connection does not allow the role or the user does not exist.
+        """
         connection, server = await self.connect(role.db_name, (role.username, role.password))
         connection.allow(name)
         check_support(server, role.credential_type)
@@ -259,7 +268,7 @@ class StaticRoleRoutes(ConnectionRoutes):
             raise InvalidRequest("the connection is self-managed: write the user's current password as password")
         if role.username == connection.details.get("username"):
             raise InvalidRequest("the root user of a connection cannot have a static role: use rotate-root")
-        with suppress(Refused):  # the root user may not look; a change of the password will tell
+        with suppress(Refused):  # The root user may not check; a missing user makes the rotation fail.
             if not await server.exists(role.username):
                 raise InvalidRequest(f"the database has no user {role.username[:64]!r}")
         return connection, server

@@ -1,8 +1,8 @@
-"""Takes over the secrets of Vault and OpenBao.
+"""Migrates the KV secrets of Vault and OpenBao.
 
-Version 1 has an entry for each secret: the data as JSON, at its path. Version 2 keeps all in the folder ``aware_uuid``,
-as protocol buffers: the mount's ``config``, in ``metadata/`` an entry for each secret, whose key is encrypted, and in
-``versions/`` the data, at keys that are hashes of the secret's path and the version's number.
+Version 1 stores each secret as JSON at its path. Version 2 stores everything under the prefix ``aware_uuid``, as
+protocol buffers: the mount's ``config``, one entry per secret in ``metadata/`` (with an encrypted key), and the data in
+``versions/``, keyed by a hash of the secret's path and the version number.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ _GROUP = 500
 
 
 async def adopt(engine: v1.KvV1 | KvV2, old: OldMount, new: NewMount) -> None:
+    """Migrate the secrets of a KV mount of either version from ``old`` to ``new``."""
     if isinstance(engine, KvV2):
         await _adopt_v2(old, new)
-        await new.run(engine.setup)  # there may be secrets of version 1
+        await new.run(engine.setup)  # Upgrades any version 1 secrets that remain.
     else:
         for path, entry in _version_1_secrets(old, new):
             await new.put(v1.PREFIX + path, entry)
@@ -37,11 +38,12 @@ async def adopt(engine: v1.KvV1 | KvV2, old: OldMount, new: NewMount) -> None:
 
 
 async def _adopt_v2(old: OldMount, new: NewMount) -> None:
-    folder = f"{old.aware_uuid}/"
-    if raw := old.get(f"{folder}config"):
+    """Migrate the configuration, metadata and versions of a KV version 2 mount."""
+    prefix = f"{old.aware_uuid}/"
+    if raw := old.get(f"{prefix}config"):
         await new.put(CONFIG, _config(proto.Configuration.decode(raw)).dump())
-    salt = old.get(f"{folder}salt") or b""
-    for key in old.keys(f"{folder}metadata/"):
+    salt = old.get(f"{prefix}salt") or b""
+    for key in old.keys(f"{prefix}metadata/"):
         metadata = proto.KeyMetadata.decode(old.get(key) or b"")
         path = metadata.key
         if not is_secret(path):
@@ -53,7 +55,7 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
             destroyed = version.destroyed
             if not destroyed:
                 name = hashlib.sha256(salt + f"{path}|{number}".encode()).hexdigest()
-                stored = old.get(f"{folder}versions/{name[:3]}/{name[3:]}")
+                stored = old.get(f"{prefix}versions/{name[:3]}/{name[3:]}")
                 if stored is None:
                     new.leave(f"data/{path}?version={number}", "its data was missing already")
                     destroyed = True
@@ -66,28 +68,28 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
                 deleted_by[str(number)] = _author(version.deleted_by)
         secret = _secret(metadata, versions).changed(created_by=created_by, deleted_by=deleted_by)
         await new.put(metadata_key(path), secret.encode())
-    await new.count("secrets", sum(1 for _ in old.keys(f"{folder}metadata/")), metadata_key(""))
-    if not proto.UpgradeInfo.decode(old.get(f"{folder}upgrading") or b"").done:
+    await new.count("secrets", sum(1 for _ in old.keys(f"{prefix}metadata/")), metadata_key(""))
+    if not proto.UpgradeInfo.decode(old.get(f"{prefix}upgrading") or b"").done:
         await _adopt_unconverted(old, new)
 
 
 async def _adopt_unconverted(old: OldMount, new: NewMount) -> None:
-    """Take over the secrets that the old server has not converted from version 1, because it was interrupted."""
-    secrets, kept = _version_1_secrets(old, new), set[str]()
-    while group := [*islice(secrets, _GROUP)]:
+    """Migrate the version 1 secrets that remain because the old server's upgrade to version 2 was interrupted."""
+    secrets, migrated = _version_1_secrets(old, new), set[str]()
+    while batch := [*islice(secrets, _GROUP)]:
 
-        async def keep(storage: View, group: list[tuple[str, bytes]] = group) -> None:
-            for path, entry in group:
-                if await storage.get(metadata_key(path)) is None:  # else it was converted, but not deleted
+        async def store_batch(storage: View, batch: list[tuple[str, bytes]] = batch) -> None:
+            for path, entry in batch:
+                if await storage.get(metadata_key(path)) is None:  # Otherwise it was upgraded but not yet deleted.
                     storage.put(v1.PREFIX + path, entry)
-                    kept.add(path)
+                    migrated.add(path)
 
-        await new.run(keep)
-    await new.count("secrets", len(kept), v1.PREFIX)
+        await new.run(store_batch)
+    await new.count("secrets", len(migrated), v1.PREFIX)
 
 
 def _version_1_secrets(old: OldMount, new: NewMount) -> Iterator[tuple[str, bytes]]:
-    """The paths of secrets in the format of version 1, with the entries that they have here."""
+    """Yield the path and the new storage entry of each version 1 secret, and report those that are unreadable."""
     for path in _version_1_paths(old):
         text = old.get(path)
         try:
@@ -100,11 +102,13 @@ def _version_1_secrets(old: OldMount, new: NewMount) -> Iterator[tuple[str, byte
 
 
 def _version_1_paths(old: OldMount) -> Iterator[str]:
+    """Return the keys of the old mount that hold version 1 secrets: all outside the version 2 prefix."""
     version_2 = f"{old.aware_uuid}/"
     return (path for path in old.keys("") if not (old.aware_uuid and path.startswith(version_2)))
 
 
 def _config(stored: proto.Configuration) -> Config:
+    """Convert the mount configuration from Vault's protobuf format."""
     return Config(
         cas_required=stored.cas_required,
         delete_version_after=max(int(stored.delete_version_after.to_seconds()), -1),
@@ -114,6 +118,7 @@ def _config(stored: proto.Configuration) -> Config:
 
 
 def _secret(stored: proto.KeyMetadata, versions: dict[str, Version]) -> Secret:
+    """Convert a secret's metadata from Vault's protobuf format. ``versions`` have already been converted."""
     return Secret(
         cas_required=stored.cas_required,
         created_time=_time(stored.created_time),
@@ -131,6 +136,7 @@ def _secret(stored: proto.KeyMetadata, versions: dict[str, Version]) -> Secret:
 
 
 def _author(stored: proto.Attribution) -> Author:
+    """Convert the attribution of a change from Vault's protobuf format."""
     return authors.join(stored.operation, stored.entity_id, stored.client_id, stored.actor)
 
 

@@ -1,4 +1,4 @@
-"""Who has created, deleted or last changed the versions of a secret."""
+"""Attribution: which client created, deleted or last updated the versions of a secret."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from sys import intern
 from ...framework.messages import Request
 
 Author = str
-"""An operation and its client, separated by commas: operation, entity id, client id, display name. The client id is
-empty if there is an entity, as both are the same then. One text is enough, since nothing is looked for in it, and every
-write stores the authors of all versions."""
+"""An operation and its client, separated by commas: operation, entity ID, client ID, display name. The client ID is
+empty if there is an entity, because the two are then equal. A compact string is used because it is never searched, and
+every write stores the authors of all versions.
+"""
 
 
 def author(req: Request, operation: str = "") -> Author:
-    """Who makes this request. Empty if nobody does, as when the server acts by itself."""
+    """Return the author string for a request, or an empty string if it has no client, as for internal requests."""
     client = req.client
     if client is None:
         return ""
@@ -22,20 +23,21 @@ def author(req: Request, operation: str = "") -> Author:
 
 
 def join(operation: str, entity_id: str, client_id: str, actor: str) -> Author:
-    return intern(f"{operation},{entity_id},{'' if entity_id else client_id},{actor}")  # many versions have the same
+    """Encode an operation and its client as an author string."""
+    return intern(f"{operation},{entity_id},{'' if entity_id else client_id},{actor}")  # Many versions share an author.
 
 
 def only_of(versions: Mapping[str, object], authors: dict[str, Author]) -> dict[str, Author]:
-    """Remove the authors of other versions from ``authors``, and return it."""
+    """Remove the entries of ``authors`` whose version is not in ``versions``, in place, and return ``authors``."""
     for number in authors.keys() - versions.keys():
         del authors[number]
     return authors
 
 
 def describe(author: Author | None) -> Mapping[str, str] | None:
-    """The author as in answers. None if nobody knows it, as for versions that are older than this information."""
+    """Return an author in the API's format, or None if it is unknown, as for versions that predate attribution."""
     if not author:
         return None
     operation, entity, client, actor = author.split(",", 3)
-    shown = {"actor": actor, "client_id": entity or client, "operation": operation}
-    return shown | {"entity_id": entity} if entity else shown
+    fields = {"actor": actor, "client_id": entity or client, "operation": operation}
+    return fields | {"entity_id": entity} if entity else fields

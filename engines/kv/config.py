@@ -24,7 +24,7 @@ class ConfigRoutes(Secrets):
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> None:
-        """Change settings of the mount. Missing settings keep their values."""
+        """Update the settings of the mount. Omitted settings keep their values."""
         if p.given:
             config = (await self.config(req.storage)).changed(p)
             config = replace(config, delete_version_after=max(config.delete_version_after, -1))

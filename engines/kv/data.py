@@ -45,21 +45,21 @@ class DataRoutes(Secrets):
     async def read_data(self, req: Request, p: ReadVersion) -> Response | dict[str, Any]:
         """Read a version of a secret, by default the latest.
 
-        A deleted or destroyed version is answered with 404 and its metadata.
+        A deleted or destroyed version returns 404 with its metadata.
         """
-        described, data = await self._read(req, p)
+        metadata, data = await self._read(req, p)
         if data is None:
-            return Response(status=404, data={"data": None, "metadata": described})
-        return {"data": orjson.Fragment(data), "metadata": described}
+            return Response(status=404, data={"data": None, "metadata": metadata})
+        return {"data": orjson.Fragment(data), "metadata": metadata}
 
     @read("subkeys/{path:path}")
     async def read_subkeys(self, req: Request, p: ReadSubkeys) -> Response | dict[str, Any]:
         """Read the names of a secret's fields, including nested ones, without their values."""
-        described, text = await self._read(req, p)
+        metadata, text = await self._read(req, p)
         if text is None:
-            return Response(status=404, data={"metadata": described, "subkeys": None})
+            return Response(status=404, data={"metadata": metadata, "subkeys": None})
         data = loads(text)
-        return {"metadata": described, "subkeys": data and _names(data, p.depth or MAX_DEPTH)}
+        return {"metadata": metadata, "subkeys": data and _names(data, p.depth or MAX_DEPTH)}
 
     @update("data/{path:path}", exists="existing")
     async def write_data(self, req: Request, p: WriteData) -> dict[str, Any]:
@@ -111,17 +111,20 @@ class DataRoutes(Secrets):
         version = secret and secret.version(secret.current_version)
         now = self.clock.time()
         if secret and version and is_readable(version, now):
-            number, who = str(secret.current_version), author(req)
+            number, version_author = str(secret.current_version), author(req)
             deleted = secret.changed(
                 versions={**secret.versions, number: deleted_at(version, rfc3339(now))},
-                deleted_by={**secret.deleted_by, number: who},
-                last_updated_by=who,
+                deleted_by={**secret.deleted_by, number: version_author},
+                last_updated_by=version_author,
             )
             self.save(req.storage, p.path, deleted)
             req.notify("kv-v2/data-delete", secret.event)
 
     async def _read(self, req: Request, p: ReadVersion) -> tuple[dict[str, Any], bytes | None]:
-        """The metadata of a version, and the JSON text of its data, or None if the version is deleted or destroyed."""
+        """Return the metadata and JSON data of the requested version. The data is None if it is deleted or destroyed.
+
+        Raises NotFound if the secret or the version does not exist.
+        """
         secret = await self.find(req.storage, p.path)
         while secret is not None:
             number = p.version if p.version > 0 else secret.current_version
@@ -133,50 +136,53 @@ class DataRoutes(Secrets):
             data = await self.data(req.storage, p.path, number)
             if data is not None:
                 return secret.describe_version(number), data
-            # Reads have no transaction. Between the two reads, the version was destroyed or pruned, or its data is
-            # lost.
+            # Reads are not transactional, so the version may have been destroyed or pruned between the two reads.
+            # Reload the metadata and retry; if it is unchanged, the data is really missing.
             before, secret = secret, await self.find(req.storage, p.path)
             if secret == before:
                 raise CaveauError(f"the data of version {number} is missing from storage")
         raise NotFound
 
     def _add_version(self, req: Request, path: str, secret: Secret, config: Config, data: bytes) -> dict[str, Any]:
+        """Store ``data`` as a new version, prune the versions beyond the limit, and return the new version's
+        metadata.
+        """
         storage, now = req.storage, self.clock.time()
         created = rfc3339(now)
         number = secret.current_version + 1
         lifetime = secret.lifetime(config)
-        kept = secret.kept_versions(config)
+        max_versions = secret.kept_versions(config)
         oldest = secret.oldest_version
         versions = dict(secret.versions)
-        if number >= kept:
-            oldest = max(oldest, number - kept + 1)
+        if number >= max_versions:
+            oldest = max(oldest, number - max_versions + 1)
             for pruned in range(secret.oldest_version, oldest):
                 if versions.pop(str(pruned), None) is not None:
                     storage.delete(version_key(path, pruned))
         deletion = rfc3339(now + lifetime) if lifetime else ""
-        name, who = intern(str(number)), author(req)  # share one string among all secrets
+        name, version_author = intern(str(number)), author(req)  # share one string among all secrets
         versions[name] = version_of(created, deletion)
-        written = secret.changed(
+        updated = secret.changed(
             updated_time=created,
             current_version=number,
             oldest_version=oldest,
             versions=versions,
-            created_by=only_of(versions, {**secret.created_by, name: who}),
+            created_by=only_of(versions, {**secret.created_by, name: version_author}),
             deleted_by=secret.deleted_by and only_of(versions, dict(secret.deleted_by)),
-            last_updated_by=who,
+            last_updated_by=version_author,
         )
         storage.put(version_key(path, number), data, new=True)
-        self.save(storage, path, written)
-        req.notify("kv-v2/data-patch" if req.op == "patch" else "kv-v2/data-write", written.event)
-        return written.describe_version(number)
+        self.save(storage, path, updated)
+        req.notify("kv-v2/data-patch" if req.op == "patch" else "kv-v2/data-write", updated.event)
+        return updated.describe_version(number)
 
 
-def merge_patch(target: Any, change: Any) -> Any:
+def merge_patch(target: Any, patch_document: Any) -> Any:
     """Apply a JSON merge patch (RFC 7386, section 2) to ``target``. Neither argument is modified."""
-    if not isinstance(change, Mapping):
-        return change
+    if not isinstance(patch_document, Mapping):
+        return patch_document
     merged = dict(target) if isinstance(target, Mapping) else {}
-    for key, value in change.items():
+    for key, value in patch_document.items():
         if value is None:
             merged.pop(key, None)
         else:
@@ -185,6 +191,7 @@ def merge_patch(target: Any, change: Any) -> Any:
 
 
 def _check_and_set(options: Mapping[str, Any] | None, secret: Secret, config: Config) -> None:
+    """Raise InvalidRequest if the ``cas`` option is required but missing, or differs from the current version."""
     if not options or "cas" not in options:
         if config.cas_required or secret.cas_required:
             raise InvalidRequest("check-and-set parameter required for this call")
@@ -198,6 +205,7 @@ def _check_and_set(options: Mapping[str, Any] | None, secret: Secret, config: Co
 
 
 def _names(data: dict[str, Any], depth: int) -> dict[str, Any]:
+    """Return the key structure of ``data`` down to ``depth`` levels, with None in place of values."""
     names: dict[str, Any] = {}
     for name, value in data.items():  # a comprehension would halve the possible depth of recursion
         names[name] = _names(value, depth - 1) if depth > 1 and value and isinstance(value, dict) else None

@@ -1,13 +1,13 @@
-"""``deleted/`` and ``restore/``: secrets that were deleted with their history, and can be restored for a while.
+"""``deleted/`` and ``restore/``: secrets that were deleted with their history, but are retained for restoring.
 
-    deleted/<path>                       the time until then, in seconds since the epoch, a line end, and the Secret
+    deleted/<path>                       the end of retention in seconds since the epoch, a newline, and the Secret
     deleted-versions/<path>/<number>     the data of its versions
 
-If a secret is deleted again under the same path, it takes the place of the older one. Whoever destroys a version also
-destroys it here, and whoever deletes a secret that is deleted already deletes it for good.
+Deleting another secret at the same path replaces the retained one. Destroying a version also destroys its retained
+copy, and deleting an already deleted secret purges it.
 
-These routes show and change secrets whose own paths are below ``data/`` and ``metadata/``. So they make the requests
-with which their caller could do the same there.
+These routes expose secrets whose access is controlled by policies on ``data/`` and ``metadata/``, so they authorize the
+caller through subrequests to those paths.
 """
 
 from __future__ import annotations
@@ -31,33 +31,39 @@ _RECORDS, _VERSIONS = "deleted/", "deleted-versions/"
 
 class DeletedRoutes(Moving):
     async def delete_whole(self, req: Request, path: str) -> bool:
-        """Delete a secret with its history, but keep it for the time that the operator has set. If it is deleted
-        already, it is not kept any longer. Returns whether there was one."""
-        whole = await self.remove(req.storage, path)
-        older = await self._forget(req.storage, path)
+        """Delete a secret with its history, retaining a copy for the configured period. Return whether there was one.
+
+        Any previously retained secret at the path is purged.
+        """
+        removed = await self.remove(req.storage, path)
+        had_retained = await self._forget(req.storage, path)
         system = self.context.system
         seconds = system.keep_deleted_for() if system else 0
-        if whole is not None and system is not None and seconds:
+        if removed is not None and system is not None and seconds:
             until = int(self.clock.time() + seconds)
-            self._keep(req.storage, path, until, whole.secret)
-            for number, text in whole.data.items():
+            self._keep(req.storage, path, until, removed.secret)
+            for number, text in removed.data.items():
                 req.storage.put(f"{_VERSIONS}{path}/{number}", text)
             system.schedule(req.storage, until, _RECORDS + path)
-        return whole is not None or older
+        return removed is not None or had_retained
 
     async def destroy_kept(self, storage: View, path: str, numbers: Sequence[int]) -> Secret | None:
-        """Destroy versions of a deleted secret. If none is left, it is not kept any longer. Returns None if nothing has
-        changed."""
+        """Destroy versions of a retained deleted secret, and purge the secret if no version is left.
+
+        Returns the updated metadata, or None if nothing changed.
+        """
         raw = await storage.get(_RECORDS + path)
         if raw is None:
             return None
         until, secret = _parsed(raw)
         chosen = set(map(str, numbers))
-        versions = {number: destroyed(each) if number in chosen else each for number, each in secret.versions.items()}
+        versions = {
+            number: destroyed(version) if number in chosen else version for number, version in secret.versions.items()
+        }
         if versions == secret.versions:
             return None
         changed = secret.changed(versions=versions)
-        if all(parts(each)[2] for each in versions.values()):
+        if all(parts(version)[2] for version in versions.values()):
             await self._forget(storage, path)
             return changed
         for number in chosen:
@@ -69,83 +75,84 @@ class DeletedRoutes(Moving):
     async def list_deleted(self, req: Request, p: Folder) -> Any:
         """List the deleted secrets in a folder that can be restored.
 
-        This needs the capability list for the folder below metadata/, too.
+        This also requires the list capability on the folder under metadata/.
         """
 
-        async def show(req: Request, page: Folder) -> dict[str, Any]:
+        async def handle(req: Request, page: Folder) -> dict[str, Any]:
             keys = existing(await req.storage.list(_RECORDS + paths.folder(p.path), page.after, max(page.limit, 0)))
             return {"keys": keys}
 
         page = {"after": p.after, "limit": p.limit}
-        return (await req.further().ask("list", self.metadata_path(paths.folder(p.path)), page, show)).data
+        return (await req.further().ask("list", self.metadata_path(paths.folder(p.path)), page, handle)).data
 
     @read("deleted/{path:path}")
     async def read_deleted(self, req: Request, p: SecretPath) -> Any:
-        """Read the metadata of a deleted secret, and until when it can be restored.
+        """Read the metadata of a deleted secret, including the time until which it can be restored.
 
-        This needs the capability read for its path below metadata/, too.
+        This also requires the read capability on its path under metadata/.
         """
 
-        async def show(req: Request, _: Any) -> dict[str, Any]:
+        async def handle(req: Request, _: Any) -> dict[str, Any]:
             until, secret = await self._deleted(req.storage, p.path)
             return secret.describe() | {"restorable_until": rfc3339(until)}
 
-        return (await req.further().ask("read", self.metadata_path(p.path), handler=show)).data
+        return (await req.further().ask("read", self.metadata_path(p.path), handler=handle)).data
 
     @update("restore/{path:path}")
     async def restore_secret(self, req: Request, p: SecretPath) -> None:
         """Restore a deleted secret with its history.
 
-        This needs the capability create for its path below data/, too, and below metadata/ if it has settings or custom
-        metadata.
+        This also requires the create capability on its path under data/, and under metadata/ if it has settings or
+        custom metadata.
         """
-        caller = req.further()
+        subrequests = req.further()
         try:
             _, secret = await self._deleted(req.storage, p.path)
-        except NotFound:  # which is only told to those who could restore it
-            await caller.ask("update", self.data_path(p.path), {"data": {}}, nothing)
+        except NotFound:  # Report this only to callers who would be allowed to restore it.
+            await subrequests.ask("update", self.data_path(p.path), {"data": {}}, nothing)
             raise
         texts = {number: await req.storage.get(f"{_VERSIONS}{p.path}/{number}") for number in secret.versions}
-        whole = Whole(secret, {number: text for number, text in texts.items() if text})
-        if await self.receive(p.path, Kept(whole, 0), caller):
-            needed = f"{req.mount_point}{self.metadata_path(p.path)}"
-            raise PermissionDenied(f"permission denied: this needs the capability create for {needed}")
+        restored = Whole(secret, {number: text for number, text in texts.items() if text})
+        if await self.receive(p.path, Kept(restored, 0), subrequests):
+            required_path = f"{req.mount_point}{self.metadata_path(p.path)}"
+            raise PermissionDenied(f"permission denied: this needs the capability create for {required_path}")
         await self._forget(req.storage, p.path)
         req.notify("kv-v2/restore", lambda: secret.event(data_path=f"data/{p.path}"))
 
     @delete("deleted/{path:path}")
     async def destroy_deleted(self, req: Request, p: SecretPath) -> None:
-        """Delete a secret permanently that could be restored.
+        """Permanently remove a deleted secret, so that it can no longer be restored.
 
-        This needs the capability delete for its path below metadata/, too.
+        This also requires the delete capability on its path under metadata/.
         """
 
-        async def forget(req: Request, _: Any) -> None:
+        async def purge(req: Request, _: Any) -> None:
             await self._forget(req.storage, p.path)
 
-        await req.further().ask("delete", self.metadata_path(p.path), handler=forget)
+        await req.further().ask("delete", self.metadata_path(p.path), handler=purge)
 
     async def due(self, storage: View, id: str) -> None:
-        """Delete what can no longer be restored."""
+        """Purge the deleted secret of the scheduled task ``id`` if its retention period has expired."""
         path = id.removeprefix(_RECORDS)
         raw = await storage.get(_RECORDS + path)
         if raw is not None and _parsed(raw)[0] <= self.clock.time():
             await self._forget(storage, path)
 
     async def _deleted(self, storage: ReadView, path: str) -> tuple[int, Secret]:
-        """A deleted secret, and until when it can be restored. Raises NotFound."""
+        """Return the end of the retention period and the metadata of a restorable secret. Raises NotFound otherwise."""
         raw = await storage.get(_RECORDS + path)
         if raw is not None:
             until, secret = _parsed(raw)
-            if until > self.clock.time():  # otherwise, it will be deleted soon, or when its mount is available again
+            if until > self.clock.time():  # Otherwise it has expired, and its purge is still pending.
                 return until, secret
         raise NotFound(f"no deleted secret at {path} can be restored")
 
     def _keep(self, storage: View, path: str, until: int, secret: Secret) -> None:
+        """Store the metadata of a deleted secret, which can be restored until ``until``."""
         storage.put(_RECORDS + path, b"%d\n" % until + secret.encode())
 
     async def _forget(self, storage: View, path: str) -> bool:
-        """Delete what is kept of a secret. Returns whether there was something."""
+        """Purge a retained secret and cancel its scheduled purge. Return whether there was one."""
         raw = await storage.get(_RECORDS + path)
         if raw is None:
             return False
@@ -159,5 +166,6 @@ class DeletedRoutes(Moving):
 
 
 def _parsed(raw: bytes) -> tuple[int, Secret]:
+    """Decode a ``deleted/`` record into the end of its retention period and the secret's metadata."""
     until, _, secret = raw.partition(b"\n")
     return int(until), Secret.decode(secret)

@@ -1,8 +1,8 @@
-"""The user names and addresses in secrets, by which people search for them.
+"""An in-memory cache of the usernames and addresses in secrets, so that users can search by them.
 
-They are read when somebody first searches for them, and then kept in memory, because it would take too long to decrypt
-all secrets for each search. Each text belongs to a state of the stored secret, which every search compares. So nothing
-has to be told about changes, whichever node makes them. The texts are gone with the engine, when the server is sealed.
+They are extracted on the first search and then cached, because decrypting all secrets for every search would be too
+slow. Each entry is tied to a state of the stored secret, which every search compares, so no invalidation is needed when
+any node changes a secret. The cache is discarded with the engine when the server is sealed.
 """
 
 from __future__ import annotations
@@ -16,26 +16,31 @@ _USER = r"(?:user|login|e-?mail)(?:[ _-]?(?:name|address))?"
 _ADDRESS = r"ur[il]|web ?site|host(?:[ _-]?name)?|address"
 _NAMES = re.compile(rf"(?:{_USER}|({_ADDRESS}))(?: \d+)?", re.IGNORECASE)
 _HOST = re.compile(r"\s*(?:[\w+.-]*://)?(?:[^/?#@]*@)?([^/?#]*)")
-_LONGEST = 100  # characters of a value
-_MOST = 10  # values of a secret
-_REMEMBERED = 100_000  # secrets, with about 300 bytes each
+_LONGEST = 100  # In characters.
+_MOST = 10  # Per secret.
+_REMEMBERED = 100_000  # Secrets, at about 300 bytes each.
 
 
 class Logins:
-    """The texts of a mount, by the names of its secrets."""
+    """Caches the searchable text of a mount's secrets, by secret name."""
 
     def __init__(self) -> None:
         self._known: dict[str, tuple[int, float, str]] = {}
 
     def known(self, name: str, state: bytes, now: float) -> str | None:
-        """The text of a secret, if it was learned in the same ``state``. Any change must lead to another state."""
-        found = self._known.get(name)
-        if found is None or found[0] != hash(state):
-            return None
-        return found[2] if now < found[1] else ""
+        """Return the cached text of a secret, None if it was not cached for this ``state``, or "" if it has expired.
 
-    async def learn(self, name: str, state: bytes, data: bytes, ends: float = inf) -> str:
-        """Return the text for ``data``, which is JSON, and keep it until ``ends``, in seconds since the epoch."""
+        ``state`` must change whenever the secret does.
+        """
+        entry = self._known.get(name)
+        if entry is None or entry[0] != hash(state):
+            return None
+        return entry[2] if now < entry[1] else ""
+
+    async def learn(self, name: str, state: bytes, data: bytes, expires_at: float = inf) -> str:
+        """Extract the searchable text from the JSON ``data``, cache it until ``expires_at`` (Unix time), and return
+        it.
+        """
         values = await loads_stored(data)
         lines = (
             [] if values is None else [f"{key}={text}" for key, value in values.items() if (text := _text(key, value))]
@@ -43,14 +48,17 @@ class Logins:
         text = "\n".join(lines[:_MOST])
         if len(self._known) >= _REMEMBERED:
             self._known.clear()
-        self._known[name] = hash(state), ends, text
+        self._known[name] = hash(state), expires_at, text
         return text
 
 
 def _text(name: str, value: object) -> str:
-    """A value by which one can search, else empty. Of an address, this is the host: the rest may contain a secret."""
-    if not isinstance(value, str) or not (kind := _NAMES.fullmatch(name)):
+    """Return the searchable form of a username or address field, or an empty string for any other field.
+
+    Only the host of an address is returned, because the rest may contain a secret.
+    """
+    if not isinstance(value, str) or not (match := _NAMES.fullmatch(name)):
         return ""
-    if kind[1] and (host := _HOST.match(value)):
+    if match[1] and (host := _HOST.match(value)):
         value = host[1]
     return " ".join(value[:_LONGEST].split())

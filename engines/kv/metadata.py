@@ -1,4 +1,4 @@
-"""``metadata/`` and ``detailed-metadata/``: settings and versions of secrets, and lists of folders."""
+"""``metadata/`` and ``detailed-metadata/``: the settings and version metadata of secrets, and folder listings."""
 
 from __future__ import annotations
 
@@ -52,14 +52,16 @@ class MetadataRoutes(DeletedRoutes):
 
     @update("metadata/{path:path}", exists="existing")
     async def write_metadata(self, req: Request, p: SecretSettings) -> Response | None:
-        """Change settings of a secret, which may have no data yet. Missing settings keep their values."""
+        """Update the settings of a secret, which need not have any data yet. Omitted settings keep their values."""
         paths.check_writable(p.path)
         return await self._apply(req, p, await self.take(req.storage, p.path))
 
     @patch("metadata/{path:path}")
     async def patch_metadata(self, req: Request, p: SecretSettings) -> Response | None:
-        """Change settings of a secret with a JSON merge patch. Null resets a setting, or removes a name from
-        custom_metadata."""
+        """Update the settings of a secret with a JSON merge patch.
+
+        Null resets a setting, or removes a key from custom_metadata.
+        """
         paths.check_writable(p.path)
         secret = await self.take(req.storage, p.path)
         if secret is None:
@@ -74,7 +76,7 @@ class MetadataRoutes(DeletedRoutes):
     async def delete_metadata(self, req: Request, p: SecretPath) -> None:
         """Delete a secret with all its versions and metadata.
 
-        This is permanent, unless the server keeps deleted secrets for a while (keep_deleted_for).
+        This is permanent, unless the server is configured to retain deleted secrets (keep_deleted_for).
         """
         if await self.delete_whole(req, p.path):
             req.notify("kv-v2/metadata-delete")
@@ -104,6 +106,7 @@ class MetadataRoutes(DeletedRoutes):
         return {"key_info": await self._details(req, p, keys), "keys": keys} if keys else {}
 
     async def due(self, storage: View, id: str) -> None:
+        """Run the scheduled task ``id``: publish an expiry reminder, or purge a deleted secret."""
         if not id.startswith(reminders.FOLDER):
             await super().due(storage, id)
             return
@@ -112,6 +115,7 @@ class MetadataRoutes(DeletedRoutes):
             reminders.remind(self, storage, path, secret, until)
 
     async def _list(self, req: Request, p: ShownFolder) -> list[str]:
+        """Return one page of the keys in a folder, applying ``exclude_deleted``. Raises NotFound if it is empty."""
         folder, after, limit = paths.folder(p.path), p.after, max(p.limit, 0)
         keys = page = await self.children(req.storage, folder, after, limit)
         if p.exclude_deleted:
@@ -125,30 +129,37 @@ class MetadataRoutes(DeletedRoutes):
         return keys
 
     async def _scan(self, req: Request, p: ShownFolder) -> list[str]:
+        """Return the paths of all secrets below a folder, recursively, applying ``exclude_deleted``."""
         folder = paths.folder(p.path)
         keys = await paths.scan(lambda prefix: self.children(req.storage, prefix), folder)
         return await self._without_deleted(req, folder, keys) if p.exclude_deleted else keys
 
     async def _without_deleted(self, req: Request, folder: str, keys: list[str]) -> list[str]:
-        now, kept, slices = self.clock.time(), list[str](), Slices()
+        """Return ``keys`` without the secrets whose latest version is deleted."""
+        now, remaining, yielder = self.clock.time(), list[str](), Slices()
         for key in keys:
             secret = None if key.endswith("/") else await self.find(req.storage, folder + key)
             latest = secret and secret.version(secret.current_version)
             if not latest or not is_deleted(latest, now):
-                kept.append(key)
-            await slices.next()
-        return kept
+                remaining.append(key)
+            await yielder.next()
+        return remaining
 
     async def _details(self, req: Request, p: Folder, keys: list[str]) -> dict[str, Any]:
-        details, slices = dict[str, Any](), Slices()
+        """Return the ``key_info`` of a detailed listing: the metadata of each key, or an empty dict for a folder."""
+        details, yielder = dict[str, Any](), Slices()
         for key in keys:
             secret = await self.find(req.storage, paths.folder(p.path) + key)
-            # as JSON, since orjson would let nobody else run until it has written all of them
+            # Encode each entry now, because encoding them all in one orjson call would block the event loop.
             details[key] = orjson.Fragment(dumps(secret.describe())) if secret else {}
-            await slices.next()  # a hundred thousand secrets take seconds
+            await yielder.next()  # A hundred thousand secrets take seconds.
         return details
 
     async def _apply(self, req: Request, p: SecretSettings, secret: Secret | None) -> Response | None:
+        """Apply the request's settings to ``secret``, or to a new secret if it is None, and store the result.
+
+        Returns a response only if there are warnings.
+        """
         changes = {name: getattr(p, name) for name in p.given & _SETTINGS}
         if not changes:
             return None
@@ -159,8 +170,8 @@ class MetadataRoutes(DeletedRoutes):
         now = rfc3339(self.clock.time())
         secret = secret or Secret(created_time=now)
         changes["current_metadata_version"] = secret.current_metadata_version + 1
-        changed = secret.changed(updated_time=now, **changes)
-        self.save(req.storage, p.path, changed)
+        updated = secret.changed(updated_time=now, **changes)
+        self.save(req.storage, p.path, updated)
         req.notify("kv-v2/metadata-patch" if req.op == "patch" else "kv-v2/metadata-write")
         warnings = [
             f'"{name}" set to false, but is mandated by backend config. This value will be ignored.'
@@ -168,12 +179,13 @@ class MetadataRoutes(DeletedRoutes):
             if name in changes and getattr(config, name) and not changes[name]
         ]
         if "custom_metadata" in changes:
-            reminders.schedule(self, req.storage, p.path, changed)
-            warnings += reminders.check(changed)
+            reminders.schedule(self, req.storage, p.path, updated)
+            warnings += reminders.check(updated)
         return Response(warnings=warnings) if warnings else None
 
 
 def _check_and_set(p: SecretSettings, secret: Secret | None, config: Config) -> None:
+    """Raise InvalidRequest if ``metadata_cas`` is required but missing, or differs from the metadata version."""
     if "metadata_cas" not in p.given:
         if config.metadata_cas_required or (secret and secret.metadata_cas_required):
             raise InvalidRequest("metadata check-and-set parameter required for this call")
@@ -185,28 +197,30 @@ def _check_and_set(p: SecretSettings, secret: Secret | None, config: Config) -> 
 
 
 def _custom_metadata(raw: Mapping[str, Any] | None) -> dict[str, str] | None:
+    """Validate custom metadata against the limits, and return it with string values, or None if it is empty."""
     if not raw:
         return None
-    failed = "custom_metadata validation failed: "
+    error_prefix = "custom_metadata validation failed: "
     if len(raw) > _MAX_KEYS:
-        raise MultipleErrors(f"{failed}payload must contain at most {_MAX_KEYS} keys, provided {len(raw)}")
+        raise MultipleErrors(f"{error_prefix}payload must contain at most {_MAX_KEYS} keys, provided {len(raw)}")
     try:
         values = {key: STRING.zero() if value is None else STRING.parse(value) for key, value in raw.items()}
     except ValueError as error:
-        raise InvalidRequest(f"{failed}{error}") from None
+        raise InvalidRequest(f"{error_prefix}{error}") from None
     errors: list[str] = []
     for key, value in values.items():
         name = json.dumps(key[: _MAX_KEY_BYTES + 1], ensure_ascii=False)
         if not 0 < (size := len(key.encode())) <= _MAX_KEY_BYTES:
-            errors.append(f"{failed}length of key {name} is {size} but must be 0 < len(key) <= {_MAX_KEY_BYTES}")
+            errors.append(f"{error_prefix}length of key {name} is {size} but must be 0 < len(key) <= {_MAX_KEY_BYTES}")
         if not 0 < (size := len(value.encode())) <= _MAX_VALUE_BYTES:
             errors.append(
-                f"{failed}length of value for key {name} is {size} but must be 0 < len(value) <= {_MAX_VALUE_BYTES}"
+                f"{error_prefix}length of value for key {name} is {size} but must be 0 < len(value) <= "
+                f"{_MAX_VALUE_BYTES}"
             )
         if not key.isprintable():
-            errors.append(f"{failed}key {name} contains unprintable characters")
+            errors.append(f"{error_prefix}key {name} contains unprintable characters")
         if not value.isprintable():
-            errors.append(f"{failed}value for key {name} contains unprintable characters")
+            errors.append(f"{error_prefix}value for key {name} contains unprintable characters")
     if errors:
         raise MultipleErrors(*errors)
     return values

@@ -1,7 +1,7 @@
-"""Moving and copying secrets with their history, see ``SecretKeeper``.
+"""Moves and copies secrets with their history; see ``KvBackend``.
 
-A caller reads each version with a request of its own before it is taken, and writes it with another one. So nobody sees
-or changes more in this way than with the requests that they could send themselves.
+Every version is read and written through a subrequest with the caller's token, so a caller cannot see or change
+anything that they could not through the regular API.
 """
 
 from __future__ import annotations
@@ -27,88 +27,101 @@ _DEFAULTS: Final[Mapping[str, Any]] = {
 
 
 class Moving(Secrets):
+    """Implements the export and import of secrets for moves and copies in KV version 2."""
+
     async def give(self, storage: ReadView, name: str, caller: Caller) -> Kept:
-        about = self.metadata_path(name)
+        """Export a secret with its history, leaving out the versions and settings that the caller may not read."""
+        metadata_path = self.metadata_path(name)
         try:
             await caller.ask("read", self.data_path(name))
-        except NotFound:  # perhaps it has only settings
-            await caller.ask("read", about)
+        except NotFound:  # The secret may have metadata but no data.
+            await caller.ask("read", metadata_path)
         secret = await self.find(storage, name)
         assert secret is not None
-        left_out = list[str]()
+        omitted = list[str]()
         settings = _settings(secret)
         if settings or secret.created_by:
-            if caller.may("read", about):
-                await caller.ask("read", about)
+            if caller.may("read", metadata_path):
+                await caller.ask("read", metadata_path)
             else:
                 secret = secret.changed(**_DEFAULTS, created_by={}, deleted_by={}, last_updated_by="")
-                left_out += ["its settings"] if settings else []
+                omitted += ["its settings"] if settings else []
         versions, data = dict(secret.versions), dict[str, bytes]()
         for number, version in secret.versions.items():
             if parts(version)[2]:
                 continue
             text = await self._version(storage, name, secret, number, caller)
             if text is None:
-                left_out.append(f"version {number}")
+                omitted.append(f"version {number}")
                 versions[number] = version_of(*parts(version)[:2], True)
             else:
                 data[number] = text
-        return Kept(Whole(secret.changed(versions=versions), data), sum(map(len, data.values())), tuple(left_out))
+        return Kept(Whole(secret.changed(versions=versions), data), sum(map(len, data.values())), tuple(omitted))
 
     async def _version(self, storage: ReadView, name: str, secret: Secret, number: str, caller: Caller) -> bytes | None:
-        """The data of a version. None if the caller cannot read it. A deleted one can be read after undeleting it."""
+        """Return the data of a version after authorizing the read, or None if the caller may not read it.
+
+        Reading a deleted version also requires the permission to undelete it.
+        """
         text = await self.data(storage, name, int(number))
-        path, chosen = self.data_path(name), {"version": number}
+        path, read_params = self.data_path(name), {"version": number}
         deleted = not is_readable(secret.versions[number], self.clock.time())
         if text is not None and not deleted and number == str(secret.current_version):
-            return text  # it has been read
-        undelete, versions = f"undelete/{name}", {"versions": [int(number)]}
-        if text is None or not caller.may("read", path, chosen):
+            return text  # The caller's subrequest for the latest version has already covered it.
+        undelete_path, undelete_params = f"undelete/{name}", {"versions": [int(number)]}
+        if text is None or not caller.may("read", path, read_params):
             return None
         if deleted:
-            if not caller.may("update", undelete, versions):
+            if not caller.may("update", undelete_path, undelete_params):
                 return None
-            await caller.ask("update", undelete, versions, nothing)
-        shown = {"data": Fragment(text), "metadata": secret.describe_version(int(number))}
+            await caller.ask("update", undelete_path, undelete_params, nothing)
+        response_data = {"data": Fragment(text), "metadata": secret.describe_version(int(number))}
 
-        async def show(req: Request, p: Any) -> dict[str, Any]:
-            return shown
+        async def handle_read(req: Request, p: Any) -> dict[str, Any]:
+            return response_data
 
-        await caller.ask("read", path, chosen, show)
+        await caller.ask("read", path, read_params, handle_read)
         return text
 
     async def receive(self, name: str, kept: Kept, caller: Caller) -> tuple[str, ...]:
-        whole: Whole = kept.content
-        secret, left_out = whole.secret, list[str]()
-        about, settings = self.metadata_path(name), _settings(secret)
+        """Import an exported secret as ``name``, and return descriptions of the parts that the caller may not write.
+
+        Each version is authorized by its own subrequest, and the last one stores the whole secret. Raises
+        InvalidRequest if a secret already exists at ``name``.
+        """
+        history: Whole = kept.content
+        secret, omitted = history.secret, list[str]()
+        metadata_path, settings = self.metadata_path(name), _settings(secret)
         if secret.custom_metadata:
             settings["custom_metadata"] = secret.custom_metadata
 
-        async def check(req: Request, p: Any) -> None:
+        async def check_absent(req: Request, p: Any) -> None:
             if await self.find(req.storage, name) is not None:
                 raise InvalidRequest(f"there is already a secret at {req.mount_point}{name}")
 
         async def store(req: Request, p: Any) -> None:
-            await check(req, p)
-            ending = _ending(secret, await self.config(req.storage), self.clock.time())
-            self.put(req.storage, name, Whole(ending, whole.data))
+            await check_absent(req, p)
+            limited = _ending(secret, await self.config(req.storage), self.clock.time())
+            self.put(req.storage, name, Whole(limited, history.data))
             req.notify("kv-v2/data-write", secret.event)
 
-        texts = list(whole.data.values())
+        texts = list(history.data.values())
         if not texts:
-            await caller.ask("update", about, settings, store)
-        elif settings and caller.may("create", about, settings):
-            await caller.ask("update", about, settings, check)
+            await caller.ask("update", metadata_path, settings, store)
+        elif settings and caller.may("create", metadata_path, settings):
+            await caller.ask("update", metadata_path, settings, check_absent)
         elif settings:
             secret = secret.changed(custom_metadata=None, **_DEFAULTS)
-            left_out.append("its custom metadata and settings")
-        for left, text in zip(reversed(range(len(texts))), texts, strict=True):
+            omitted.append("its custom metadata and settings")
+        for remaining, text in zip(reversed(range(len(texts))), texts, strict=True):
             data = {"data": await jsonpieces.loads_stored(text)}
             large = len(text) > jsonpieces.AT_ONCE
-            await caller.ask("update", self.data_path(name), data, check if left else store, large=large)
-        return tuple(left_out)
+            await caller.ask("update", self.data_path(name), data, check_absent if remaining else store, large=large)
+        return tuple(omitted)
 
     async def give_away(self, name: str, caller: Caller) -> None:
+        """Delete the source of a move with its history, without retaining a copy for restoring."""
+
         async def remove(req: Request, p: Any) -> None:
             await self.remove(req.storage, name)
             req.notify("kv-v2/metadata-delete")
@@ -117,18 +130,18 @@ class Moving(Secrets):
 
 
 def _ending(secret: Secret, config: Config, now: float) -> Secret:
-    """Return a secret that has arrived in a mount. Its versions last no longer than new ones."""
+    """Return an imported secret with its versions set to be deleted no later than a new version in this mount."""
     lifetime = secret.lifetime(config)
     if not lifetime:
         return secret
-    ends, versions = now + lifetime, dict(secret.versions)
+    latest_deletion, versions = now + lifetime, dict(secret.versions)
     for number, version in versions.items():
-        _, gone, is_destroyed = parts(version)
-        if not is_destroyed and not (gone and parse_rfc3339(gone) <= ends):
-            versions[number] = deleted_at(version, rfc3339(ends))
+        _, deletion_time, is_destroyed = parts(version)
+        if not is_destroyed and not (deletion_time and parse_rfc3339(deletion_time) <= latest_deletion):
+            versions[number] = deleted_at(version, rfc3339(latest_deletion))
     return secret.changed(versions=versions)
 
 
 def _settings(secret: Secret) -> dict[str, Any]:
-    """The settings of a secret that are not the default."""
+    """Return the settings of a secret that differ from the defaults."""
     return {name: value for name, default in _DEFAULTS.items() if (value := getattr(secret, name)) != default}

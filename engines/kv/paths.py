@@ -1,4 +1,4 @@
-"""Paths of secrets: which can be written, and how folders are listed."""
+"""Helpers to validate the paths of secrets and to list folders recursively."""
 
 from __future__ import annotations
 
@@ -9,17 +9,18 @@ from ...framework.errors import InvalidRequest
 
 
 def is_secret(path: str) -> bool:
-    """Whether ``path`` can name a secret. Paths of folders end in a slash."""
+    """Return whether ``path`` can name a secret, meaning that it is not empty and does not end in a slash."""
     return path[-1:] not in ("", "/")
 
 
 def check_writable(path: str) -> None:
+    """Raise InvalidRequest if ``path`` names a folder rather than a secret."""
     if not is_secret(path):
         raise InvalidRequest("cannot write to a path ending in '/'")
 
 
 def folder(path: str) -> str:
-    """Return ``path`` as the prefix of the folder's content; empty for the top folder."""
+    """Return the folder ``path`` as a key prefix with a trailing slash, or an empty string for the root folder."""
     return path if path[-1:] in ("", "/") else path + "/"
 
 
@@ -28,11 +29,11 @@ async def scan(children: Callable[[str], Awaitable[list[str]]], top: str) -> lis
 
     ``children`` lists one folder, which it gets as a prefix.
     """
-    found: list[str] = []
+    secret_paths: list[str] = []
     folders = [""]
     while folders:
-        here = folders.pop()
-        for name in await children(top + here):
-            (folders if name.endswith("/") else found).append(here + name)
+        current_folder = folders.pop()
+        for name in await children(top + current_folder):
+            (folders if name.endswith("/") else secret_paths).append(current_folder + name)
         await asyncio.sleep(0)  # let other requests run
-    return found
+    return secret_paths

@@ -25,6 +25,7 @@ DEFAULT_MAX_VERSIONS = 10
 
 
 def _count(raw: Any) -> int:
+    """Parse an unsigned 32-bit integer. Raises ValueError if it is out of range."""
     number: int = INT.parse(raw)
     if not 0 <= number < 2**32:
         raise ValueError("must be between 0 and 4294967295")
@@ -36,8 +37,10 @@ _COUNT = Wire("int", INT.schema, _count, int)
 
 @dataclass(frozen=True, slots=True)
 class Config(Settings):
-    """Settings of the mount. With ``delete_version_after`` -1, no version is deleted automatically, whatever the
-    settings of its secret."""
+    """The settings of the mount.
+
+    If ``delete_version_after`` is -1, no version is deleted automatically, regardless of the secret's settings.
+    """
 
     cas_required: Annotated[bool, Field("Refuse writes of data without the cas option.")] = False
     delete_version_after: Annotated[int, Field(
@@ -59,31 +62,34 @@ memory."""
 
 
 def version_of(created: str, deletion: str = "", destroyed: bool = False) -> Version:
+    """Build a ``Version``, in the compact form (only the creation time) if it is neither deleted nor destroyed."""
     return (created, deletion, destroyed) if deletion or destroyed else created
 
 
 def parts(version: Version) -> tuple[str, str, bool]:
-    """The creation time, the deletion time, and whether the version was destroyed."""
+    """Return the creation time, the deletion time and the destroyed flag of a version."""
     return (version, "", False) if isinstance(version, str) else version
 
 
 def is_deleted(version: Version, now: float) -> bool:
-    gone = parts(version)[1]
-    return bool(gone) and parse_rfc3339(gone) <= now
+    """Return whether the version has a deletion time that is not after ``now``."""
+    deletion_time = parts(version)[1]
+    return bool(deletion_time) and parse_rfc3339(deletion_time) <= now
 
 
 def is_readable(version: Version, now: float) -> bool:
+    """Return whether the version is neither destroyed nor deleted at the time ``now``."""
     return isinstance(version, str) or not (version[2] or is_deleted(version, now))
 
 
 def deleted_at(version: Version, time: str) -> Version:
-    """Return the version with another deletion time."""
+    """Return the version with its deletion time set to ``time``. An empty ``time`` undeletes it."""
     created, _, destroyed = parts(version)
     return version_of(created, time, destroyed)
 
 
 def destroyed(version: Version) -> Version:
-    """Return the version as it is when its data is gone permanently."""
+    """Return the version marked as destroyed."""
     return version_of(*parts(version)[:2], True)
 
 
@@ -112,37 +118,45 @@ class Secret:
         "How many versions to keep; the greater of this and the mount's setting applies.", _COUNT,
     )] = 0  # fmt: skip
     metadata_cas_required: Annotated[bool, Field("Refuse writes of metadata without metadata_cas.")] = False
-    oldest_version: int = 0  # 0 as long as more versions can be kept
+    oldest_version: int = 0  # 0 until the version limit is reached.
     updated_time: str = ""
     versions: Mapping[str, Version] = field(default_factory=dict)
-    created_by: Mapping[str, Author] = _later_field(dict)  # by the number of the version, as ``deleted_by``
+    created_by: Mapping[str, Author] = _later_field(dict)  # Keyed by version number, like ``deleted_by``.
     deleted_by: Mapping[str, Author] = _later_field(dict)
-    last_updated_by: Author = _later_field(str)  # the last change of data; settings do not count
+    last_updated_by: Author = _later_field(str)  # The last change to the data, not to the settings.
 
     def encode(self) -> bytes:
-        """Encode the values of the first fields, in the order of their declaration. Servers of all versions expect just
-        these. So what is new is a text among the versions, which older servers take for one with the number 0."""
+        """Encode the secret for storage as a JSON array of its original fields, in declaration order.
+
+        Servers of all versions expect exactly these fields. Newer fields are therefore stored as a JSON string in
+        ``versions`` under the key "0", which older servers preserve as if it were a version.
+        """
         values: list[Any] = [*vars(self).values()]
-        if later := {name: value for name, value in zip(_LATER, values[_FIRST:], strict=True) if value}:
-            values[_FIRST - 1] = {**self.versions, _PLACE: orjson.dumps(later).decode()}
+        if newer_fields := {name: value for name, value in zip(_LATER, values[_FIRST:], strict=True) if value}:
+            values[_FIRST - 1] = {**self.versions, _PLACE: orjson.dumps(newer_fields).decode()}
         return orjson.dumps(values[:_FIRST])
 
     @classmethod
     def decode(cls, raw: bytes) -> Secret:
+        """Decode a secret that ``encode`` has produced, in this or an earlier server version."""
         values: list[Any] = orjson.loads(raw)
         versions = values[_FIRST - 1]
-        later = orjson.loads(versions.pop(_PLACE)) if _PLACE in versions else {}
-        if len(values) > _FIRST:  # some servers have stored it there
-            later = values.pop()
+        newer_fields = orjson.loads(versions.pop(_PLACE)) if _PLACE in versions else {}
+        if len(values) > _FIRST:  # Some server versions appended the newer fields to the array.
+            newer_fields = values.pop()
         if b":[" in raw:  # a version was deleted or destroyed
             for number, version in versions.items():
                 if type(version) is not str:
                     versions[number] = version_of(*version)
-        if later:
-            check_known(later.keys() - _LATER)
-        values += later.get("created_by?", {}), later.get("deleted_by?", {}), later.get("last_updated_by?", "")
+        if newer_fields:
+            check_known(newer_fields.keys() - _LATER)
+        values += (
+            newer_fields.get("created_by?", {}),
+            newer_fields.get("deleted_by?", {}),
+            newer_fields.get("last_updated_by?", ""),
+        )
         secret = object.__new__(cls)
-        secret.__dict__.update(zip(cls.__annotations__, values, strict=True))  # calling the class takes twice as long
+        secret.__dict__.update(zip(cls.__annotations__, values, strict=True))  # Calling the class takes twice as long.
         return secret
 
     def changed(self, **changes: Any) -> Secret:
@@ -152,21 +166,24 @@ class Secret:
         return copy
 
     def version(self, number: int) -> Version | None:
+        """Return the version with this number, or None if it does not exist."""
         return self.versions.get(str(number))
 
     def kept_versions(self, config: Config) -> int:
-        """How many versions to keep: the greater of the secret's and the mount's limits."""
+        """Return how many versions to keep: the greater of the secret's and the mount's limits, or the default."""
         return max(self.max_versions, config.max_versions) or DEFAULT_MAX_VERSIONS
 
     def lifetime(self, config: Config) -> int:
-        """After how many seconds a new version is deleted automatically; 0 for never. The shorter of the secret's and
-        the mount's settings applies."""
+        """Return the seconds after which a new version is deleted automatically, or 0 for never.
+
+        The shorter of the secret's and the mount's settings applies.
+        """
         if config.delete_version_after < 0:
             return 0
         return lesser(self.delete_version_after, config.delete_version_after)
 
     def describe_version(self, number: int) -> dict[str, Any]:
-        """The metadata of a version, as in answers to reads and writes of data."""
+        """Return the metadata of a version, as in the responses of ``data/``."""
         created, deletion, destroyed = parts(self.versions[str(number)])
         return {
             "created_time": created,
@@ -177,21 +194,22 @@ class Secret:
         }
 
     def event(self, **details: str) -> dict[str, str]:
-        """The metadata of an event about a change of versions."""
+        """Return the metadata for an event about a change to the secret's versions, including ``details``."""
         return {"current_version": str(self.current_version), "oldest_version": str(self.oldest_version), **details}
 
     def describe(self) -> dict[str, Any]:
-        """The metadata of the secret, as in answers to reads of metadata."""
-        shown = {
+        """Return the metadata of the secret and all its versions, as in the responses of ``metadata/``."""
+        metadata = {
             **vars(self),
             "delete_version_after": format_duration(self.delete_version_after),
             "last_updated_by": authors.describe(self.last_updated_by),
             "versions": {number: self._describe(number, version) for number, version in self.versions.items()},
         }
-        del shown["created_by"], shown["deleted_by"]
-        return shown
+        del metadata["created_by"], metadata["deleted_by"]
+        return metadata
 
     def _describe(self, number: str, version: Version) -> dict[str, Any]:
+        """Return the entry for one version in the ``versions`` map of a metadata response."""
         created, deletion, is_destroyed = parts(version)
         return {
             "created_by": authors.describe(self.created_by.get(number)),
@@ -203,8 +221,10 @@ class Secret:
 
 
 def notes_in(raw: bytes) -> Mapping[str, str]:
-    """The custom metadata of an encoded secret. A search needs nothing else of thousands of them, so secrets without
-    any are not decoded. No value before it contains a comma."""
+    """Return the custom metadata of an encoded secret, without decoding the secret if it has none.
+
+    This keeps searches over thousands of secrets fast. It relies on no earlier field containing a comma.
+    """
     if raw.split(b",", _NOTES + 1)[_NOTES] == b"null":
         return {}
     return orjson.loads(raw)[_NOTES] or {}
@@ -217,7 +237,7 @@ _FIRST = len(Secret.__annotations__) - len(_LATER)
 
 
 class Whole(NamedTuple):
-    """A secret with its history. ``data`` has the JSON texts of its versions by number, except destroyed ones."""
+    """A secret with its history. ``data`` has the JSON data of each version that is not destroyed, by number."""
 
     secret: Secret
     data: Mapping[str, bytes]

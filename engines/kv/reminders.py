@@ -1,7 +1,7 @@
-"""Events that remind of the dates in the custom metadata ``expires`` of secrets.
+"""Reminder events for secrets that have an ``expires`` date in their custom metadata.
 
-The next reminder of each secret is scheduled with the date for which it is. If the date changes meanwhile, the reminder
-is ignored.
+The ID of a scheduled reminder includes the expiry date that it is for. If that date has changed by the time the
+reminder is due, the reminder is ignored.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _DAYS_BEFORE = (30, 7, 1, 0)
 
 
 def check(secret: Secret) -> list[str]:
-    """Return warnings about the date."""
+    """Return a warning if the secret's ``expires`` custom metadata is not a valid date."""
     try:
         expiry(secret.custom_metadata or {})
     except ValueError:
@@ -28,25 +28,28 @@ def check(secret: Secret) -> list[str]:
 
 
 def schedule(engine: SecretKeeper, storage: View, path: str, secret: Secret) -> None:
-    """Schedule the next reminder for a secret."""
+    """Schedule the next expiry reminder for a secret, if it has a future ``expires`` date."""
     with suppress(ValueError):
-        until = expiry(secret.custom_metadata or {})
-        if until is None or engine.context.system is None:
+        expires_at = expiry(secret.custom_metadata or {})
+        if expires_at is None or engine.context.system is None:
             return
         now = engine.clock.time()
         for days in _DAYS_BEFORE:
-            if (when := until - days * _DAY) > now:
-                engine.context.system.schedule(storage, when, f"{FOLDER}{int(until)}/{path}")
+            if (remind_at := expires_at - days * _DAY) > now:
+                engine.context.system.schedule(storage, remind_at, f"{FOLDER}{int(expires_at)}/{path}")
                 return
 
 
 def remind(engine: SecretKeeper, storage: View, path: str, secret: Secret, until: str) -> None:
-    """Send a reminder that is due, and schedule the next one. ``until``: the date for which it was scheduled."""
+    """Publish a reminder that is due, and schedule the next one.
+
+    ``until`` is the expiry time that the reminder was scheduled for. Nothing happens if it has changed since.
+    """
     with suppress(ValueError):
-        found = expiry(secret.custom_metadata or {})
-        if found is None or until != str(int(found)) or engine.context.system is None:
+        expires_at = expiry(secret.custom_metadata or {})
+        if expires_at is None or until != str(int(expires_at)) or engine.context.system is None:
             return
-        days = round((found - engine.clock.time()) / _DAY)
-        details = {"data_path": f"data/{path}", EXPIRES: rfc3339(found), "days": str(days), "modified": "false"}
+        days = round((expires_at - engine.clock.time()) / _DAY)
+        details = {"data_path": f"data/{path}", EXPIRES: rfc3339(expires_at), "days": str(days), "modified": "false"}
         engine.context.system.notify("kv-v2/expires", f"metadata/{path}", lambda: details, storage=storage)
         schedule(engine, storage, path, secret)

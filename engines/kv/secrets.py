@@ -2,17 +2,17 @@
 
     config                      settings of the mount
     metadata/<path>             a Secret: the settings of a secret, and the metadata of its versions
-    versions/<path>/<number>    the data of one version, as JSON text that is copied into answers
-    upgraded                    the time when the mount changed from version 1
+    versions/<path>/<number>    the data of one version, as JSON text that is copied into responses
+    upgraded                    the time when the mount was upgraded from version 1
     v1/<path>                   a version 1 secret that has not been changed since
     deleted/, deleted-versions/ secrets that can be restored, see deleted.py
 
-The paths of secrets are readable in the keys of the store. The data of secrets is not.
+The paths of secrets are readable in the storage keys. The data of secrets is not.
 
 **Upgrading from version 1** needs no migration. A secret under ``v1/`` appears as a secret with a single version,
 created at the time in ``upgraded``. The first request that changes its data, versions or metadata moves it, in the
 transaction of that request. So a path is either under ``v1/`` or under ``metadata/``, never both, even after a crash.
-An upgrade of any size takes no time and no memory. If a mount has nothing under ``v1/``, none of this costs anything.
+An upgrade is therefore instant for a mount of any size, and adds no overhead if there is nothing under ``v1/``.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from .records import Config, Secret, Version, Whole, is_readable, notes_in, part
 
 CONFIG = "config"
 _DEFAULTS = Config()
-_REMEMBERED = 1024  # secrets whose decoded metadata is cached: decoding takes 1.5 us, and an entry up to 4 KB
+_REMEMBERED = 1024  # Decoded metadata records. Decoding takes 1.5 us, and an entry takes up to 4 KB.
 
 
 class SecretPath(Params):
@@ -54,7 +54,7 @@ def version_key(path: str, number: int) -> str:
 
 
 class Secrets(SecretKeeper):
-    """Finds, lists and saves the secrets of a mount."""
+    """Loads, lists and stores the secrets of a KV version 2 mount."""
 
     family = "kv"
 
@@ -65,6 +65,7 @@ class Secrets(SecretKeeper):
         self._upgraded = ""  # the time in ``upgraded``, if there may be version 1 secrets
 
     async def setup(self, storage: View) -> None:
+        """Detect remaining version 1 secrets, and load or record the time of the upgrade if there are any."""
         if not await storage.list(v1.PREFIX, limit=1):
             return
         time = await storage.get(v1.UPGRADED)
@@ -74,21 +75,25 @@ class Secrets(SecretKeeper):
         self._upgraded = time.decode()
 
     async def config(self, storage: ReadView) -> Config:
+        """Return the settings of the mount, or the defaults if none are stored."""
         raw = await storage.get(CONFIG)
         return _DEFAULTS if raw is None else Config.load(raw)
 
     async def find(self, storage: ReadView, path: str) -> Secret | None:
+        """Return the metadata of a secret, or None. A version 1 secret is presented as having a single version."""
         raw = await storage.get(metadata_key(path))
         if raw is None and self._upgraded:
             if await storage.get(v1.PREFIX + path) is not None:
                 time = self._upgraded
-                only: dict[str, Version] = {"1": time}
-                return Secret(created_time=time, updated_time=time, current_version=1, oldest_version=1, versions=only)
+                versions: dict[str, Version] = {"1": time}
+                return Secret(
+                    created_time=time, updated_time=time, current_version=1, oldest_version=1, versions=versions
+                )
             raw = await storage.get(metadata_key(path))  # it may have been moved between the two reads
         return None if raw is None else self._secrets(path, raw)
 
     async def take(self, storage: View, path: str) -> Secret | None:
-        """Like ``find``, for a request that may change the secret. A version 1 secret is moved to version 2 first."""
+        """Return the metadata of a secret that is about to change, first converting a version 1 secret to version 2."""
         secret = await self.find(storage, path)
         if self._upgraded and secret and (entry := await storage.get(v1.PREFIX + path)) is not None:
             storage.put(version_key(path, 1), v1.data_of(entry))
@@ -97,12 +102,13 @@ class Secrets(SecretKeeper):
         return secret
 
     def save(self, storage: View, path: str, secret: Secret) -> None:
+        """Store the metadata of a secret, and update the cache of decoded records."""
         raw = secret.encode()
         storage.put(metadata_key(path), raw)
         self._secrets.remember(path, raw, secret)  # so that the next write need not decode it
 
     async def data(self, storage: ReadView, path: str, number: int) -> bytes | None:
-        """The data of a version as JSON text, or None if there is none."""
+        """Return the data of a version as JSON text, or None if there is none."""
         key = version_key(path, number)
         raw = await storage.get(key)
         if raw is None and self._upgraded:
@@ -112,7 +118,7 @@ class Secrets(SecretKeeper):
         return raw
 
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        """The names in the folder ``prefix``, in byte order."""
+        """Return the names of the secrets and subfolders in the folder ``prefix``, in byte order."""
         keys = await storage.list("metadata/" + prefix, after, limit)
         if self._upgraded:
             keys = sorted({*keys, *await storage.list(v1.PREFIX + prefix, after, limit)})
@@ -120,31 +126,33 @@ class Secrets(SecretKeeper):
         return keys
 
     async def existing(self, req: Request, p: SecretPath) -> Secret | None:
+        """Return the secret at the request's path, or None. This is the existence check of the write routes."""
         return await self.find(req.storage, p.path)
 
     async def remove(self, storage: View, path: str) -> Whole | None:
-        """Delete a secret with its history. Returns what was deleted."""
+        """Delete a secret with its history from storage, and return what was deleted, or None if it did not exist."""
         secret = await self.take(storage, path)
         if secret is None:
             return None
-        whole = await self._whole(storage, path, secret)
+        history = await self._whole(storage, path, secret)
         for number in secret.versions:
             storage.delete(version_key(path, int(number)))
         storage.delete(metadata_key(path))
-        return whole
+        return history
 
     async def _whole(self, storage: View, path: str, secret: Secret) -> Whole:
+        """Load the data of all remaining versions of ``secret``, and return it together with the metadata."""
         data = {number: await self.data(storage, path, int(number)) for number in secret.versions}
         return Whole(secret, {number: text for number, text in data.items() if text is not None})
 
-    def put(self, storage: View, path: str, whole: Whole) -> None:
-        """Store a secret with its history, where there is none."""
-        for number, text in whole.data.items():
+    def put(self, storage: View, path: str, history: Whole) -> None:
+        """Store a secret with its history at a path that has no secret, and schedule its expiry reminder."""
+        for number, text in history.data.items():
             storage.put(version_key(path, int(number)), text)
-        self.save(storage, path, whole.secret)
-        reminders.schedule(self, storage, path, whole.secret)
+        self.save(storage, path, history.secret)
+        reminders.schedule(self, storage, path, history.secret)
 
-    # For the server, see SecretKeeper
+    # The KvBackend interface
 
     def data_path(self, name: str) -> str:
         return f"data/{name}"
@@ -153,10 +161,12 @@ class Secrets(SecretKeeper):
         return f"metadata/{name}"
 
     async def notes(self, storage: ReadView, name: str) -> Mapping[str, str]:
+        """Return the custom metadata of a secret, for searching."""
         raw = await storage.get(metadata_key(name))
         return {} if raw is None else notes_in(raw)  # a version 1 secret has none
 
     async def logins(self, storage: ReadView, name: str) -> str:
+        """Return the searchable usernames and addresses in the latest version of a secret, using the cache."""
         state = await storage.get(metadata_key(name)) or b""  # a version 1 secret has none, and does not change
         now = self.clock.time()
         if (text := self._logins.known(name, state, now)) is not None:
@@ -168,5 +178,5 @@ class Secrets(SecretKeeper):
         data = await self.data(storage, name, secret.current_version)
         if data is None:  # it has just been deleted
             return ""
-        ends = parts(version)[1]
-        return await self._logins.learn(name, state, data, parse_rfc3339(ends) if ends else inf)
+        deletion_time = parts(version)[1]
+        return await self._logins.learn(name, state, data, parse_rfc3339(deletion_time) if deletion_time else inf)

@@ -1,4 +1,4 @@
-"""The JSON text in which secrets are stored."""
+"""Serializes the data of secrets to JSON for storage."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ from ...framework.messages import Request
 
 
 async def text_of(req: Request, data: Any) -> bytes:
-    """Write what a request has sent as JSON."""
+    """Serialize data from a request to JSON, without blocking the event loop if the request is large."""
     return await jsonpieces.dumps_as_sent(data) if req.large else dumps_as_sent(data)

@@ -1,9 +1,9 @@
 """KV version 1: one value per path, always read and written as a whole.
 
-An entry at ``v1/<path>`` has the refresh hint in seconds on the first line (empty: the mount's default), followed by
-the data as JSON text, which is copied into answers.
+An entry at ``v1/<path>`` has the refresh hint in seconds on the first line (empty for the mount's default), followed by
+the data as JSON text, which is copied into responses.
 
-``upgraded`` has the time when the mount changed to version 2. From then on, nothing is written here.
+``upgraded`` holds the time when the mount was upgraded to version 2. From then on, this engine rejects writes.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class SecretData(SecretPath):
 
 
 class KvV1(SecretKeeper):
-    """Keep arbitrary secrets, each under a path of your choice, encrypted.
+    """Store arbitrary secrets, encrypted, each at a path of your choice.
 
     A write replaces the whole secret. If you need earlier versions, or updates with check-and-set, use version 2.
     """
@@ -53,6 +53,7 @@ class KvV1(SecretKeeper):
         self._logins = Logins()
 
     async def hand_over(self, storage: View, options: Mapping[str, str]) -> None:
+        """Record the upgrade time if the mount's new ``options`` select version 2, which blocks further writes here."""
         if options.get("version") == "2":
             storage.put(UPGRADED, rfc3339(self.clock.time()).encode())
 
@@ -60,8 +61,8 @@ class KvV1(SecretKeeper):
     async def read_secret(self, req: Request, p: SecretPath) -> Response:
         """Read a secret.
 
-        The lease duration in the answer only suggests when to read the secret again. It is the secret's field ttl (or
-        lease), or the default of the mount. The secret does not expire.
+        The lease duration in the response only suggests when to read the secret again. It is the secret's ttl (or
+        lease) field, or the default of the mount. The secret does not expire.
         """
         entry = await req.storage.get(PREFIX + p.path) if paths.is_secret(p.path) else None
         if entry is None:
@@ -109,7 +110,7 @@ class KvV1(SecretKeeper):
     def _default_ttl(self) -> int:
         return self.context.system.default_ttl() if self.context.system else _DEFAULT_TTL
 
-    # For the server, see SecretKeeper
+    # The KvBackend interface
 
     def data_path(self, name: str) -> str:
         return name
@@ -120,24 +121,30 @@ class KvV1(SecretKeeper):
         return await storage.list(PREFIX + prefix, after, limit)
 
     async def logins(self, storage: ReadView, name: str) -> str:
+        """Return the searchable usernames and addresses in a secret, using the cache."""
         entry = await storage.get(PREFIX + name)
         if entry is None:
             return ""
-        known = self._logins.known(name, entry, 0)
-        return await self._logins.learn(name, entry, data_of(entry)) if known is None else known
+        cached = self._logins.known(name, entry, 0)
+        return await self._logins.learn(name, entry, data_of(entry)) if cached is None else cached
 
     async def give(self, storage: ReadView, name: str, caller: Caller) -> Kept:
+        """Export a secret as a history with a single version, after authorizing the caller to read it."""
         await caller.ask("read", name)
         entry = await storage.get(PREFIX + name)
         assert entry is not None
-        time = rfc3339(self.clock.time())  # nobody knows when it was written
+        time = rfc3339(self.clock.time())  # Version 1 does not record when a secret was written.
         secret = Secret(created_time=time, updated_time=time, current_version=1, oldest_version=1, versions={"1": time})
         return Kept(Whole(secret, {"1": data_of(entry)}), len(entry))
 
     async def receive(self, name: str, kept: Kept, caller: Caller) -> tuple[str, ...]:
-        whole: Whole = kept.content
-        text = whole.data.get(str(whole.secret.current_version))
-        if text is None or len(whole.secret.versions) > 1:
+        """Import an exported secret as ``name``, and return descriptions of the parts that were left out.
+
+        Raises InvalidRequest if ``name`` exists, or unless the secret has exactly one version, with data.
+        """
+        history: Whole = kept.content
+        text = history.data.get(str(history.secret.current_version))
+        if text is None or len(history.secret.versions) > 1:
             raise InvalidRequest("version 1 of the engine keeps only one version of a secret, and no deleted one")
 
         async def store(req: Request, p: SecretData) -> None:
@@ -146,29 +153,31 @@ class KvV1(SecretKeeper):
             await self.write_secret(req, p)
 
         await caller.ask("update", name, loads(text), store)
-        return ("its custom metadata",) if whole.secret.custom_metadata else ()
+        return ("its custom metadata",) if history.secret.custom_metadata else ()
 
     async def give_away(self, name: str, caller: Caller) -> None:
+        """Delete the source of a move, through a subrequest with the caller's permissions."""
         await caller.ask("delete", name)
 
 
 async def _check_version(storage: ReadView) -> None:
-    """Raises Unavailable if version 2 has taken over, which would not see what this version writes."""
+    """Raise Unavailable if the mount has been upgraded, because version 2 would not see this engine's writes."""
     if await storage.get(UPGRADED) is not None:
         raise Unavailable("the mount is changing to version 2; send the request again")
 
 
 def entry_of(data: Mapping[str, Any], text: bytes) -> bytes:
-    """The entry to store for a secret with this data, whose JSON text is ``text``."""
+    """Return the storage entry for a secret: its refresh hint and ``text``, which is ``data`` as JSON."""
     return _refresh_hint(data) + b"\n" + text
 
 
 def data_of(entry: bytes) -> bytes:
-    """The JSON text of the data in a stored entry."""
+    """Return the JSON data in a storage entry."""
     return entry.partition(b"\n")[2]
 
 
 def _refresh_hint(data: Mapping[str, Any]) -> bytes:
+    """Return the seconds in the secret's ``ttl`` or ``lease`` field as ASCII digits; empty if missing or invalid."""
     key = "ttl" if "ttl" in data else "lease"
     if key not in data:
         return b""

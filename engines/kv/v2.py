@@ -25,7 +25,7 @@ class AnyPath(Params):
 
 
 class KvV2(ConfigRoutes, DataRoutes, MetadataRoutes, VersionRoutes, Moving):
-    """Keep encrypted secrets with their versions, each under a path of your choice.
+    """Store versioned secrets, encrypted, each at a path of your choice.
 
     Every write creates a new version. Versions can be read by number, deleted, undeleted and destroyed. When there are
     too many versions, the oldest are removed. The data of a secret is under data/, and its metadata is under metadata/.
@@ -38,9 +38,9 @@ class KvV2(ConfigRoutes, DataRoutes, MetadataRoutes, VersionRoutes, Moving):
     @patch("{path:path}", hidden=True, writes=False)
     @delete("{path:path}", hidden=True, writes=False)
     async def other_path(self, req: Request, p: AnyPath) -> Response:
-        """Explain that a path is outside the API.
+        """Return an explanatory error for a path or operation that this engine does not support.
 
-        This answers clients that use the paths of version 1 on a version 2 mount.
+        This helps clients that use version 1 paths on a version 2 mount.
         """
         first, slash, _ = p.path.partition("/")
         listing = req.op in ("list", "scan")

@@ -56,52 +56,58 @@ class VersionRoutes(DeletedRoutes):
 
     @update("destroy/{path:path}")
     async def destroy_versions(self, req: Request, p: ChosenVersions) -> None:
-        """Destroy versions of a secret: delete their data permanently.
+        """Permanently destroy the data of the selected versions of a secret.
 
-        This includes versions with these numbers of a deleted secret that could be restored.
+        This also destroys these versions of a deleted secret at the same path that could still be restored.
         """
         if not p.versions:
             raise InvalidRequest("no version number provided")
         changed = await self._change(req, p, "destroyed_versions", lambda _, version: destroyed(version))
         for number in p.versions:
             req.storage.delete(version_key(p.path, number))
-        kept = await self.destroy_kept(req.storage, p.path, p.versions)
-        if kept is not None and not changed:
-            _notify(req, p, "destroyed_versions", kept)
+        retained = await self.destroy_kept(req.storage, p.path, p.versions)
+        if retained is not None and not changed:
+            _notify(req, p, "destroyed_versions", retained)
 
     async def _change(
         self,
         req: Request,
         p: ChosenVersions,
-        changed: str,
+        event_field: str,
         change: Callable[[Secret, Version], Version],
-        who: Author = "",
+        version_author: Author = "",
     ) -> bool:
-        """Apply ``change`` to those of the selected versions that are not destroyed. ``changed`` is what an event calls
-        them, and ``who`` has deleted or undeleted them. Returns whether there were such versions."""
+        """Apply ``change`` to the selected versions that are not destroyed, and return whether any of them changed.
+
+        ``event_field`` is the key under which the event lists the versions. ``version_author`` is recorded as having
+        deleted or undeleted them.
+        """
         check_writable(p.path)
         if not p.versions:
             raise InvalidRequest("No version number provided")
         secret = await self.take(req.storage, p.path)
         if secret is None:
             return False
-        chosen = set(map(str, p.versions))
+        selected = set(map(str, p.versions))
         versions = {
-            number: change(secret, version) if number in chosen and not parts(version)[2] else version
+            number: change(secret, version) if number in selected and not parts(version)[2] else version
             for number, version in secret.versions.items()
         }
         if versions == secret.versions:
             return False
-        if who:
+        if version_author:
             touched = [number for number, version in versions.items() if version != secret.versions[number]]
-            by = who if changed == "deleted_versions" else ""
-            secret = secret.changed(deleted_by={**secret.deleted_by, **dict.fromkeys(touched, by)}, last_updated_by=who)
+            deleted_by = version_author if event_field == "deleted_versions" else ""
+            secret = secret.changed(
+                deleted_by={**secret.deleted_by, **dict.fromkeys(touched, deleted_by)}, last_updated_by=version_author
+            )
         secret = secret.changed(versions=versions)
         self.save(req.storage, p.path, secret)
-        _notify(req, p, changed, secret)
+        _notify(req, p, event_field, secret)
         return True
 
 
-def _notify(req: Request, p: ChosenVersions, changed: str, secret: Secret) -> None:
-    details = {"data_path": f"data/{p.path}", changed: str(p.versions)}
+def _notify(req: Request, p: ChosenVersions, event_field: str, secret: Secret) -> None:
+    """Publish the event for a delete, undelete or destroy request, with its version numbers under ``event_field``."""
+    details = {"data_path": f"data/{p.path}", event_field: str(p.versions)}
     req.notify(f"kv-v2/{req.path.partition('/')[0]}", lambda: secret.event(**details))

@@ -1,8 +1,9 @@
 """The ``ldap`` secrets engine: accounts in an LDAP directory, such as OpenLDAP or Active Directory.
 
-``config`` stores how to reach the directory, and ``directory`` is the client. ``roles`` and ``credentials`` create
-accounts that exist for a limited time, from changes in ``ldif``. ``static_roles`` changes the passwords of existing
-accounts, and ``check_outs`` lends those of a ``library``. ``managed`` makes sure that only one of both has an account.
+``config`` holds the connection settings, and ``directory`` is the client. ``roles`` and ``credentials`` create dynamic
+accounts from the templates in ``ldif``. ``static_roles`` rotates the passwords of existing accounts, and ``check_outs``
+checks out the service accounts of a ``library`` set. ``managed`` ensures that each account belongs to only one static
+role or set.
 """
 
 from .ldap import Ldap

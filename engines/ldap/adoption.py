@@ -1,8 +1,7 @@
-"""Takes over the configuration, roles, passwords and libraries of Vault and OpenBao. The directory is not asked
-anything.
+"""Migrates the configuration, roles, passwords and library sets of Vault and OpenBao, without contacting LDAP.
 
-The old server's write-ahead log (``wal/``) has new passwords that the directory may already have, although their change
-was interrupted.
+The old server's write-ahead log (``wal/``) holds the passwords of interrupted rotations, which the directory may
+already have.
 """
 
 from __future__ import annotations
@@ -29,10 +28,11 @@ _OF_STATIC_ACCOUNTS = {
     "dn", "last_password", "last_vault_rotation", "next_vault_rotation", "password", "rotation_period",
     "rotation_schedule", "rotation_window", "username",
 }  # fmt: skip
-_KINDS = ("", "password", "phrase")  # of credentials, by number
+_KINDS = ("", "password", "phrase")  # Indexed by Vault's enum values.
 
 
 async def adopt(engine: Ldap, old: OldMount, new: NewMount) -> None:
+    """Migrate the configuration, dynamic roles, static roles and library sets from ``old`` to ``new``."""
     now = engine.clock.time()
     if stored := old.json("config"):
         with reported(new, "config"):
@@ -40,54 +40,56 @@ async def adopt(engine: Ldap, old: OldMount, new: NewMount) -> None:
             await asyncio.to_thread(config.check)  # reads certificates from files
             config = config.scheduled(Config(), now)
 
-            async def keep(storage: View) -> None:
+            async def store_config(storage: View) -> None:
                 engine.root.keep(storage, KEY, None, config)
 
-            await new.run(keep)
-    for place in old.keys("role/"):
-        with reported(new, place):
-            stored = old.json(place)
-            report_unknown(new, place, stored, {*Role.specs(), "name"})
+            await new.run(store_config)
+    for key in old.keys("role/"):
+        with reported(new, key):
+            stored = old.json(key)
+            report_unknown(new, key, stored, {*Role.specs(), "name"})
             role = _role(stored)
             role.check()
-            await new.put(place, role.dump())
+            await new.put(key, role.dump())
     interrupted = _interrupted(old)
-    for place in old.keys("static-role/"):
-        name = place.removeprefix("static-role/")
-        with reported(new, place):
-            account = old.json(place)["static_account"]
-            report_unknown(new, place, account, _OF_STATIC_ACCOUNTS)
+    for key in old.keys("static-role/"):
+        name = key.removeprefix("static-role/")
+        with reported(new, key):
+            account = old.json(key)["static_account"]
+            report_unknown(new, key, account, _OF_STATIC_ACCOUNTS)
             await _adopt_static_role(engine, new, name, account, interrupted.get(name))
-    for place in old.keys("library/"):
-        with reported(new, place):
-            await _adopt_set(engine, old, new, place.removeprefix("library/"))
+    for key in old.keys("library/"):
+        with reported(new, key):
+            await _adopt_set(engine, old, new, key.removeprefix("library/"))
 
 
 def _config(stored: Mapping[str, Any]) -> Config:
+    """Convert the configuration from Vault's storage format."""
     ldap = stored["LDAP"]
-    known = {each.name for each in fields(Config)} - {"due", "rotated"}
-    found = {_RENAMED.get(name, name): value for name, value in (stored | ldap).items() if value not in (None, "")}
-    found = {name: value for name, value in found.items() if name in known}
+    field_names = {config_field.name for config_field in fields(Config)} - {"due", "rotated"}
+    settings = {_RENAMED.get(name, name): value for name, value in (stored | ldap).items() if value not in (None, "")}
+    settings = {name: value for name, value in settings.items() if name in field_names}
     for name in ("rotation_period", "rotation_window"):
-        found[name] = seconds(found.get(name))
-    found["credential_type"] = _KINDS[int(ldap.get("credential_type") or 0)] or "password"
+        settings[name] = seconds(settings.get(name))
+    settings["credential_type"] = _KINDS[int(ldap.get("credential_type") or 0)] or "password"
     return Config(
-        **found, last_bindpass=ldap.get("last_bind_password") or "",
+        **settings, last_bindpass=ldap.get("last_bind_password") or "",
         rotated=moment(ldap.get("last_bind_password_rotation")),
     )  # fmt: skip
 
 
 def _role(stored: Mapping[str, Any]) -> Role:
-    texts = ("creation_ldif", "deletion_ldif", "rollback_ldif", "username_template", "password_policy")
+    """Convert a dynamic role from Vault's storage format."""
+    string_fields = ("creation_ldif", "deletion_ldif", "rollback_ldif", "username_template", "password_policy")
     return Role(
-        **{name: stored.get(name) or "" for name in texts},
+        **{name: stored.get(name) or "" for name in string_fields},
         default_ttl=seconds(stored.get("default_ttl")), max_ttl=seconds(stored.get("max_ttl")),
     )  # fmt: skip
 
 
 def _interrupted(old: OldMount) -> dict[str, Mapping[str, Any]]:
-    """The last interrupted change of each static role, by name."""
-    entries = [old.json(place) or {} for place in old.keys("wal/")]
+    """Return the write-ahead log entry of the last interrupted rotation of each static role, by role name."""
+    entries = [old.json(key) or {} for key in old.keys("wal/")]
     entries.sort(key=lambda entry: entry.get("created_at") or 0)
     changes = [entry["data"] for entry in entries if entry.get("type") == "staticRotationKey"]
     return {change["role_name"]: change for change in changes if change.get("new_password")}
@@ -96,7 +98,7 @@ def _interrupted(old: OldMount) -> dict[str, Mapping[str, Any]]:
 async def _adopt_static_role(
     engine: Ldap, new: NewMount, name: str, account: Mapping[str, Any], interrupted: Mapping[str, Any] | None
 ) -> None:
-    """Store a role with the time of its next rotation, which is now if the last one was interrupted."""
+    """Store a static role and schedule its next rotation, which is due immediately if the last was interrupted."""
     now = engine.clock.time()
     role = StaticRole(
         username=account["username"],
@@ -109,40 +111,40 @@ async def _adopt_static_role(
         rotation_window=seconds(account.get("rotation_window")),
     )
     role.check()
-    repeat = interrupted is not None and moment(interrupted.get("last_vault_rotation")) >= role.rotated
-    role = replace(role, due=now if repeat else role.due_after(role.rotated or now))
+    needs_retry = interrupted is not None and moment(interrupted.get("last_vault_rotation")) >= role.rotated
+    role = replace(role, due=now if needs_retry else role.due_after(role.rotated or now))
 
-    async def keep(storage: View) -> None:
+    async def store_role(storage: View) -> None:
         engine.static.keep(storage, name, None, role)
-        if interrupted is not None and repeat:
+        if interrupted is not None and needs_retry:
             await engine.static.pending.add(storage, name, interrupted["new_password"])
 
-    await new.run(keep)
+    await new.run(store_role)
 
 
 async def _adopt_set(engine: Ldap, old: OldMount, new: NewMount, name: str) -> None:
-    """Store a set and its accounts. Those that are checked out stay so until their leases end."""
+    """Migrate a library set and its accounts. Checked-out accounts stay checked out until their leases expire."""
     stored = old.json(f"library/{name}")
     report_unknown(new, f"library/{name}", stored, LibrarySet.specs())
-    found = LibrarySet(
+    library_set = LibrarySet(
         service_account_names=tuple(stored["service_account_names"]),
         ttl=seconds(stored.get("ttl")),
         max_ttl=seconds(stored.get("max_ttl")),
         disable_check_in_enforcement=bool(stored.get("disable_check_in_enforcement")),
     )
-    found.check()
+    library_set.check()
     accounts = []
-    for username in found.service_account_names:
-        password, lent = old.json(f"password/{username}") or "", old.json(f"checkout/{username}") or {}
+    for username in library_set.service_account_names:
+        password, check_out = old.json(f"password/{username}") or "", old.json(f"checkout/{username}") or {}
         account = LentAccount(username=username, set_name=name, password=password, ready=bool(password))
-        if lent.get("is_available") is False:
-            account = replace(account, check_out=ADOPTED, entity=lent.get("borrower_entity_id") or "")
+        if check_out.get("is_available") is False:
+            account = replace(account, check_out=ADOPTED, entity=check_out.get("borrower_entity_id") or "")
         accounts.append(account if account.ready else replace(account, due=engine.clock.time()))
 
-    async def keep(storage: View) -> None:
-        storage.put(f"library/{name}", found.dump())
+    async def store_set(storage: View) -> None:
+        storage.put(f"library/{name}", library_set.dump())
         for account in accounts:
             engine.lent.keep(storage, key_of(account.username), None, account)
             claim(storage, account.username, f"library/{name}")
 
-    await new.run(keep)
+    await new.run(store_set)

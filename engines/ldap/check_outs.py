@@ -1,4 +1,4 @@
-"""How clients borrow a service account, and give it back: ``check-out`` and ``check-in``."""
+"""Service account check-out and check-in: the ``check-out`` and ``check-in`` routes of library sets."""
 
 from __future__ import annotations
 
@@ -27,77 +27,89 @@ class CheckInParams(NestedName):
 class CheckOutRoutes(LibraryRoutes):
     @update("library/{name:nested}/check-out")
     async def check_out(self, req: Request, p: CheckOutParams) -> Response:
-        """Borrow an account. It is checked in when its lease ends."""
-        found = await self.existing_set(req.storage, p.name)
-        for account in await self.accounts(req.storage, found.service_account_names):
+        """Check out a service account. It is checked in automatically when its lease expires or is revoked."""
+        library_set = await self.existing_set(req.storage, p.name)
+        for account in await self.accounts(req.storage, library_set.service_account_names):
             if account.is_available:
                 break
         else:
             raise InvalidRequest("No service accounts available for check-out.")
-        lent = replace(
+        checked_out = replace(
             account, check_out=secrets.token_hex(16), entity=req.client.entity_id if req.client else "",
             token=token_of(req),
         )  # fmt: skip
-        self.lent.put(req.storage, key_of(account.username), lent)
+        self.lent.put(req.storage, key_of(account.username), checked_out)
         req.notify("ldap/library-check-out", lambda: {"name": p.name, "service_account": account.username})
-        ttl = min(p.ttl, found.ttl or p.ttl) if "ttl" in p.given and p.ttl else found.ttl
-        internal = {"set_name": p.name, "service_account_name": account.username, "check_out": lent.check_out}
+        ttl = min(p.ttl, library_set.ttl or p.ttl) if "ttl" in p.given and p.ttl else library_set.ttl
+        internal = {"set_name": p.name, "service_account_name": account.username, "check_out": checked_out.check_out}
         return Response(
             data={"service_account_name": account.username, "password": account.password},
-            lease=Lease("check-out", ttl, found.max_ttl, internal=internal),
+            lease=Lease("check-out", ttl, library_set.max_ttl, internal=internal),
         )
 
     @renew("check-out")
     async def keep_account(self, req: Request, lease: Lease, increment: int) -> Lease:
-        found = await self.existing_set(req.storage, lease.internal["set_name"])
+        """Renew a check-out with the current TTLs of its set. Raises InvalidRequest if it has been checked in."""
+        library_set = await self.existing_set(req.storage, lease.internal["set_name"])
         username = lease.internal["service_account_name"]
         account = await self.lent.stored(req.storage, key_of(username))
         if account is None or account.check_out != lease.internal["check_out"]:
             raise InvalidRequest(f"{username} is already checked in, please call check-out to regain it")
-        return replace(lease, ttl=found.ttl, max_ttl=found.max_ttl)
+        return replace(lease, ttl=library_set.ttl, max_ttl=library_set.max_ttl)
 
     @revoke("check-out", external=True)
     async def end_check_out(self, req: Request, lease: Lease) -> None:
-        """Check the account in, unless that has been done. Somebody else may have it by now."""
+        """Check in the account of a lease, unless that has already happened; another client may have it by now."""
         await self._check_in(lease.internal["service_account_name"], lease.internal["check_out"])
 
     @update("library/{name:nested}/check-in", external=True)
     async def check_in(self, req: Request, p: CheckInParams) -> dict[str, Any]:
-        """Give accounts back. Their passwords change."""
+        """Check in service accounts that the caller has checked out. Their passwords are rotated."""
         return await self._check_in_all(req, p, whoever=False)
 
     @update("library/manage/{name:nested}/check-in", external=True)
     async def force_check_in(self, req: Request, p: CheckInParams) -> dict[str, Any]:
-        """Check accounts in, whoever has them."""
+        """Force the check-in of service accounts, regardless of who checked them out."""
         return await self._check_in_all(req, p, whoever=True)
 
     async def _check_in_all(self, req: Request, p: CheckInParams, *, whoever: bool) -> dict[str, Any]:
-        found = await self.existing_set(req.storage, p.name)
-        whoever = whoever or found.disable_check_in_enforcement
-        lent = [each for each in await self.accounts(req.storage, found.service_account_names) if each.check_out]
+        """Check in the accounts that the request names, or the only eligible one if it names none.
+
+        Unless ``force`` is set or the set disables enforcement, the caller must have checked them out. Raises
+        InvalidRequest otherwise.
+        """
+        library_set = await self.existing_set(req.storage, p.name)
+        whoever = whoever or library_set.disable_check_in_enforcement
+        checked_out = [
+            candidate
+            for candidate in await self.accounts(req.storage, library_set.service_account_names)
+            if candidate.check_out
+        ]
         if p.service_account_names:
-            wanted = {key_of(username): username for username in p.service_account_names}
-            if strange := wanted.keys() - {key_of(username) for username in found.service_account_names}:
-                raise InvalidRequest(f'"{wanted[min(strange)]}" is not in the set "{p.name}"')
-            lent = [each for each in lent if key_of(each.username) in wanted]
-            for account in lent:
+            requested = {key_of(username): username for username in p.service_account_names}
+            if unknown := requested.keys() - {key_of(username) for username in library_set.service_account_names}:
+                raise InvalidRequest(f'"{requested[min(unknown)]}" is not in the set "{p.name}"')
+            checked_out = [candidate for candidate in checked_out if key_of(candidate.username) in requested]
+            for account in checked_out:
                 if not whoever and not account.belongs_to(req):
                     raise InvalidRequest(
                         f"\"{account.username}\" can't be checked in because it wasn't checked out by the caller"
                     )
         else:
-            lent = [each for each in lent if whoever or each.belongs_to(req)]
-            if len(lent) > 1:
+            checked_out = [candidate for candidate in checked_out if whoever or candidate.belongs_to(req)]
+            if len(checked_out) > 1:
                 raise InvalidRequest(
                     'when multiple service accounts are checked out, the "service_account_names" to check in must be '
                     "provided"
                 )
-        for account in lent:
+        for account in checked_out:
             await self._check_in(account.username, account.check_out)
-        return {"check_ins": [account.username for account in lent]}
+        return {"check_ins": [account.username for account in checked_out]}
 
     async def _check_in(self, username: str, check_out: str) -> None:
-        """End a check-out, by giving the account a new password."""
+        """Check in an account by rotating its password, provided that ``check_out`` is still its current check-out
+        ID.
+        """
         await self.lent.change(key_of(username), unless=lambda account: account.check_out != check_out)
 
     @recover("library")

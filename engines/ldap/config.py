@@ -1,4 +1,4 @@
-"""The configuration: how to reach the directory, and how its passwords are changed."""
+"""The configuration of the engine: the connection to the directory, and the settings for password rotation."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ KEY = "config"
 _ATTRIBUTES = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
 _ATTRIBUTE = re.compile(r"[A-Za-z0-9][\w.;-]*", re.ASCII)
 _KINDS = ("password", "phrase")
-_REPLICATION_SECONDS = 86400.0  # how long some servers of a directory may know only the previous password
+_REPLICATION_SECONDS = 86400.0  # How long some replicas may accept only the previous password.
 _ONLY_IF_SET = ("password_policy", "length", "self_managed")
 
 
 @dataclass(frozen=True, slots=True)
 class Config(AutomatedRotation, DirectorySettings):
-    """The configuration as stored. The password that changes is bindpass."""
+    """The stored configuration. The rotation schedule applies to ``bindpass``."""
 
     url: shared.Url = shared.LOCAL
     binddn: Annotated[
@@ -61,18 +61,20 @@ class Config(AutomatedRotation, DirectorySettings):
         bool, Field("Without binddn: each static role changes its password with its own account.")
     ] = False
     last_bindpass: str = field(default="", repr=False)
-    rotated: float = 0.0  # when the server has replaced last_bindpass
+    rotated: float = 0.0  # When last_bindpass was replaced.
 
     @property
     def user_attribute(self) -> str:
+        """The attribute that holds usernames: ``userattr``, or the default for the schema."""
         return self.userattr or _ATTRIBUTES[self.schema]
 
     @property
     def bind_name(self) -> str:
+        """The name to bind with: ``binddn`` if it is a DN, otherwise its user principal name."""
         return self.principal(self.binddn) if "=" not in self.binddn else self.binddn
 
     def principal(self, name: str) -> str:
-        """Return the user principal name, if Active Directory has names in a domain."""
+        """Return ``name@upndomain`` if ``upndomain`` is set and ``name`` has no domain, and otherwise ``name``."""
         return f"{name}@{self.upndomain}" if self.upndomain and "@" not in name else name
 
     def bind_passwords(self, pending: Sequence[str], now: float) -> list[str]:
@@ -81,6 +83,7 @@ class Config(AutomatedRotation, DirectorySettings):
         return [self.bindpass, *reversed(pending), *last]
 
     def with_password(self, password: str, now: float) -> Config:
+        """Return a copy with a rotated ``bindpass``, which keeps the previous one and schedules the next rotation."""
         return replace(
             self, bindpass=password, last_bindpass=self.bindpass, rotated=now, due=self.due_after(now)
         )  # fmt: skip
@@ -104,17 +107,18 @@ class Config(AutomatedRotation, DirectorySettings):
             raise InvalidRequest("there is no password to rotate: set binddn and bindpass first")
 
     def warnings(self) -> list[str]:
-        found = []
+        """Return warnings about settings with which the engine cannot work."""
+        warnings = []
         if not self.bindpass and not self.self_managed:
-            found.append("bindpass is missing: the directory cannot be used without it")
+            warnings.append("bindpass is missing: the directory cannot be used without it")
         if self.schema == "ad" and not self.encrypted:
-            found.append("Active Directory changes passwords only over TLS: use an ldaps:// URL or starttls")
-        return found
+            warnings.append("Active Directory changes passwords only over TLS: use an ldaps:// URL or starttls")
+        return warnings
 
     def wire(self) -> dict[str, Any]:
-        shown = AutomatedRotation.wire(self)
-        for name in ("client_tls_cert", *(name for name in _ONLY_IF_SET if not shown[name])):
-            del shown[name]
+        data = AutomatedRotation.wire(self)
+        for name in ("client_tls_cert", *(name for name in _ONLY_IF_SET if not data[name])):
+            del data[name]
         if self.rotated:
-            shown["last_bind_password_rotation"] = rfc3339(self.rotated)
-        return shown | {"userattr": self.user_attribute}
+            data["last_bind_password_rotation"] = rfc3339(self.rotated)
+        return data | {"userattr": self.user_attribute}

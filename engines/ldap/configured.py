@@ -1,4 +1,4 @@
-"""The routes of the configuration, ``config`` and ``rotate-root``, and what the other resources need of it."""
+"""The ``config`` and ``rotate-root`` routes, and the directory access that the other routes build on."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class ConfigParams(Params, fields_of=Config):
 
 @dataclass(frozen=True, slots=True)
 class _OwnAccount:
-    """The account ``binddn``."""
+    """Adapts the bind account (``binddn``) to the ``Account`` protocol."""
 
     engine: Configured
 
@@ -47,7 +47,7 @@ class _OwnAccount:
 
 
 class RootPassword(PasswordChanges[Config]):
-    """How bindpass is stored and changed. Its only name is that of the configuration."""
+    """Stores and rotates ``bindpass``. There is only one record, which is named after the configuration's key."""
 
     kind = "root"
     engine: Configured
@@ -84,12 +84,14 @@ class RootPassword(PasswordChanges[Config]):
 
 
 def check_encrypted(config: Config) -> None:
-    """Raise InvalidRequest if the directory would refuse to change a password."""
+    """Raise InvalidRequest if the schema is Active Directory and TLS is off, because password changes would fail."""
     if config.schema == "ad" and not config.encrypted:
         raise InvalidRequest("Active Directory changes passwords only over TLS: use an ldaps:// URL or starttls")
 
 
 class Configured(AccountEngine):
+    """Base class of the engine's routes. It provides the configuration and runs operations on the directory."""
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._threads = DirectoryThreads()
@@ -98,47 +100,60 @@ class Configured(AccountEngine):
     async def cleanup(self) -> None:
         self._threads.close()
 
-    # For the other resources
+    # Methods that the other routes use
 
     async def config(self) -> Config:
         """Return the configuration. Raises InvalidRequest if there is none.
 
-        This reads outside of the request's transaction. Otherwise, requests that use the directory would fail whenever
-        bindpass changes.
+        It is read outside the request's transaction. Otherwise, requests that use the directory would fail whenever
+        ``bindpass`` is rotated.
         """
         return (await self._current())[0]
 
     async def _current(self) -> tuple[Config, Sequence[str]]:
-        async def look(view: View) -> tuple[Config | None, Sequence[str]]:
+        """Return the configuration and the bind passwords to try. Raises InvalidRequest if there is no
+        configuration.
+        """
+
+        async def load_state(view: View) -> tuple[Config | None, Sequence[str]]:
             return await self.root.stored(view, KEY), await self.root.pending.passwords(view, KEY)
 
-        config, pending = await self.system.transact(look)
+        config, pending = await self.system.transact(load_state)
         if config is None:
             raise InvalidRequest("missing LDAP configuration: write config first")
         return config, config.bind_passwords(pending, self.clock.time())
 
-    async def ask(self, work: Callable[[Directory], T]) -> T:
-        """Run ``work`` in a thread, with a connection to the directory. Raises AccountFailed and InvalidRequest."""
+    async def ask(self, operation: Callable[[Directory], T]) -> T:
+        """Run ``operation`` in a thread with a directory client, and return its result.
+
+        Raises AccountError if the directory does not respond, ChangeRejected if it returns an error, and InvalidRequest
+        for invalid settings or accounts.
+        """
         with extra("ldap", "the secrets engine ldap"):
             from ...framework.ldap.connection import DirectoryError, NoAnswer
             from .directory import Directory
         config, bind_passwords = await self._current()
         try:
-            return await self._threads.run(Directory(config, bind_passwords), work)
+            return await self._threads.run(Directory(config, bind_passwords), operation)
         except (NoAnswer, TimeoutError) as error:
             raise AccountFailed(f"the directory did not answer: {str(error) or 'it took too long'}") from None
         except DirectoryError as error:
             raise Refused(str(error)) from None
 
     async def entry(self, username: str, dn: str = "") -> str:
-        """Return the DN of an account whose password the engine may change. Raises AccountFailed and InvalidRequest."""
+        """Look up and return the DN of an account that the engine may manage.
+
+        Raises InvalidRequest if it does not exist or is the bind account, and AccountError if the lookup fails.
+        """
         return await self.ask(lambda directory: directory.check(username, dn))
 
     async def new_password(self, config: Config, policy: str = "") -> str:
-        """Generate a password with ``policy``, or as the configuration says. Raises InvalidRequest."""
+        """Generate a password from the password policy ``policy``, or from the configuration's settings if it is
+        empty.
+        """
         policy = policy or config.password_policy
         if config.schema == "racf" and config.credential_type == "password" and not (policy or config.length):
-            # It begins with a letter and has a digit, as many systems want.
+            # Start with a letter and include a digit, as many RACF systems require.
             middle = "".join(secrets.choice(_RACF_LETTERS) for _ in range(_RACF_LENGTH - 2))
             return secrets.choice(string.ascii_uppercase) + middle + secrets.choice(string.digits)
         return await passwords.generate(self.system, policy, config.length or _LENGTH)
@@ -147,7 +162,7 @@ class Configured(AccountEngine):
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, object]:
-        """Show the settings for the directory, without passwords and keys."""
+        """Read the configuration, without passwords and keys."""
         return existing(await self.root.stored(req.storage, KEY)).wire()
 
     async def config_exists(self, req: Request, p: Params) -> bool:
@@ -155,23 +170,23 @@ class Configured(AccountEngine):
 
     @update("config", exists="config_exists")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the directory. Settings that are missing stay as they are."""
+        """Configure the connection to the directory. Omitted settings keep their values."""
         async with self.root.writing(req.storage, KEY):
             stored = await self.root.stored(req.storage, KEY)
             old = stored or Config()
-            given = given_schedule({name: getattr(p, name) for name in p.given})
-            if given.get("password_policy") and "length" not in given:
-                given["length"] = 0
-            if given.get("length") and "password_policy" not in given:
-                given["password_policy"] = ""
-            config = replace(old, **given)
+            updates = given_schedule({name: getattr(p, name) for name in p.given})
+            if updates.get("password_policy") and "length" not in updates:
+                updates["length"] = 0
+            if updates.get("length") and "password_policy" not in updates:
+                updates["password_policy"] = ""
+            config = replace(old, **updates)
             await asyncio.to_thread(config.check)  # reads certificates from files
             if stored and config.self_managed != stored.self_managed:
                 raise InvalidRequest("self_managed cannot be changed: enable another mount")
             warnings = config.warnings()
             if old.bindpass and not config.has_only_recipients_of(old):
                 warnings += still_sent(p, "url", "bindpass")
-            if "bindpass" in given:
+            if "bindpass" in updates:
                 config = replace(config, last_bindpass="", rotated=0.0)
                 self.root.pending.clear(req.storage, KEY)
             self.root.keep(req.storage, KEY, stored, config.scheduled(old, self.clock.time()))
@@ -180,7 +195,7 @@ class Configured(AccountEngine):
 
     @delete("config")
     async def delete_config(self, req: Request, p: NoParams) -> None:
-        """Delete the configuration. Accounts can then no longer be removed, and passwords no longer be changed."""
+        """Delete the configuration. Dynamic accounts can then no longer be revoked, nor passwords rotated."""
         if (config := await self.root.stored(req.storage, KEY)) is not None:
             self.root.unschedule(req.storage, KEY, config)
             self.root.pending.clear(req.storage, KEY)
@@ -189,11 +204,11 @@ class Configured(AccountEngine):
 
     @update("rotate-root", external=True)
     async def rotate_root(self, req: Request, p: NoParams) -> None:
-        """Replace bindpass, in the directory and here, by a random password that only this server knows."""
-        await self.config()  # there must be one
+        """Rotate bindpass in the directory and in the configuration. The new password is never returned."""
+        await self.config()  # Raises if there is no configuration.
         await self.root.change(KEY)
 
     @recover("root")
     async def settle_root(self, req: Request, intent: Intent) -> None:
-        """Complete a change of bindpass that was interrupted."""
+        """Recover an interrupted rotation of bindpass."""
         await self.root.settle(intent)

@@ -1,4 +1,4 @@
-"""Accounts that exist for a limited time: ``creds``."""
+"""Dynamic LDAP credentials: the ``creds`` route, and the renewal and revocation of its leases."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from .ldif import FilledChange, parse
 from .names import NestedName
 from .roles import USERNAME, Role, RoleRoutes
 
-_SPECIAL = re.compile(r'[,+"\\<>;=#\x00-\x1f]')  # they have a meaning in DNs
+_SPECIAL = re.compile(r'[,+"\\<>;=#\x00-\x1f]')  # Characters with a special meaning in DNs.
 
 
 class CredentialRoutes(RoleRoutes):
     @read("creds/{name:nested}", writes=True, external=True)
     async def create_account(self, req: Request, p: NestedName) -> Response:
-        """Create an account in the directory. It is removed when its lease ends."""
+        """Create a dynamic account in the directory. It is deleted when its lease expires or is revoked."""
         role = existing(await self._role_now(p.name))
         with telling_failure(self.system, ["ldap/creds-create"], req.path, {"name": p.name}):
             response = await self._create(req, p.name, role)
@@ -31,19 +31,20 @@ class CredentialRoutes(RoleRoutes):
         return response
 
     async def _create(self, req: Request, name: str, role: Role) -> Response:
+        """Create an account from the role's ``creation_ldif``, and return its credentials with a lease."""
         now, config = self.clock.time(), await self.config()
         if config.self_managed:
             raise InvalidRequest("the mount is self-managed, so it has no account that could create others")
-        # Whoever logs in chooses this name. It must not change where in the directory an account is created.
+        # The client controls its display name, which must not affect where in the directory the account is created.
         display_name = _SPECIAL.sub("_", req.client.display_name if req.client else "")
         names = {"DisplayName": display_name, "RoleName": name}
         username = render(role.username_template or USERNAME, names, now)
         password = await self.new_password(config, role.password_policy)
         lease = Lease("creds", role.default_ttl, role.max_ttl)
-        end = now + self.system.lease_ttl(lease)
+        expiration = now + self.system.lease_ttl(lease)
         fields = {
             **names, "Username": username, "IssueTime": rfc3339(int(now)), "IssueTimeSeconds": str(int(now)),
-            "ExpirationTime": rfc3339(int(end)), "ExpirationTimeSeconds": str(int(end)),
+            "ExpirationTime": rfc3339(int(expiration)), "ExpirationTimeSeconds": str(int(expiration)),
         }  # fmt: skip
         changes = _filled(role.creation_ldif, fields | {"Password": password}, now)
         if ".Password" in role.deletion_ldif + role.rollback_ldif:
@@ -56,27 +57,34 @@ class CredentialRoutes(RoleRoutes):
         }
         async with self.locks(f"creds/{username.lower()}"):
             await self._apply(req, changes, internal)
-        data = {"username": username, "password": password, "distinguished_names": [each.dn for each in changes]}
+        data = {"username": username, "password": password, "distinguished_names": [change.dn for change in changes]}
         return Response(data=data, lease=replace(lease, internal=internal))
 
     async def _apply(self, req: Request, changes: Sequence[FilledChange], internal: Mapping[str, Any]) -> None:
-        """Make the changes for a new account. Raises InvalidRequest if one of its entries exists: it would be
-        removed if a change failed."""
+        """Record the creation intent, and apply the LDIF changes for a new account.
+
+        Raises InvalidRequest if an entry to add already exists, because a rollback would then delete it.
+        """
         added = [change.dn for change in changes if change.kind == "add"]
-        if present := await self.ask(lambda directory: directory.existing(added)):
-            raise InvalidRequest(f"the entry {present!r} exists already: add {{{{random 10}}}} to username_template")
+        if existing_dn := await self.ask(lambda directory: directory.existing(added)):
+            raise InvalidRequest(
+                f"the entry {existing_dn!r} exists already: add {{{{random 10}}}} to username_template"
+            )
         await req.intend("creds", internal)
         await self.ask(lambda directory: directory.apply(changes))
 
     @renew("creds")
     async def extend_account(self, req: Request, lease: Lease, increment: int) -> Lease:
+        """Renew a lease with the current TTLs of its role."""
         role = await self.system.transact(lambda view: self.role_to_renew(view, lease.internal["name"]))
         return replace(lease, ttl=role.default_ttl, max_ttl=role.max_ttl)
 
     @revoke("creds", external=True)
     async def remove_account(self, req: Request, lease: Lease) -> None:
-        """Remove the account as its role said when it was created. If that fails, try what the role says now: somebody
-        may have corrected it."""
+        """Delete the account with the ``deletion_ldif`` that was saved in its lease.
+
+        If that fails, the role's current ``deletion_ldif`` is tried, because an operator may have corrected it.
+        """
         internal = lease.internal
         try:
             await self._undo(internal["deletion_ldif"], internal["fields"])
@@ -88,25 +96,27 @@ class CredentialRoutes(RoleRoutes):
 
     @recover("creds")
     async def undo_creation(self, req: Request, intent: Intent) -> None:
-        """Remove the account of a request that has failed."""
+        """Delete the account that a failed request may have created."""
         details = intent.details
         await self._undo(details["rollback_ldif"] or details["deletion_ldif"], details["fields"])
 
     async def _role_now(self, name: str) -> Role | None:
-        """Return a role. This reads outside of the request's transaction, for the same reason as ``config``."""
+        """Load a role outside the request's transaction, for the same reason as in ``require_config``."""
         return await self.system.transact(lambda view: self.role(view, name))
 
     async def _undo(self, ldif: str, fields: Mapping[str, str]) -> None:
+        """Render and apply a deletion or rollback LDIF, ignoring changes that are already in effect."""
         changes = _filled(ldif, {"Password": "", **fields}, self.clock.time())
         await self.ask(lambda directory: directory.undo(changes))
 
 
 def _filled(ldif: str, fields: Mapping[str, str], now: float) -> list[FilledChange]:
+    """Parse an LDIF template, and return its changes rendered with ``fields``."""
     return [change.fill(fields, now) for change in parse(ldif)]
 
 
 def adopted(internal: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert the ``internal`` data of a lease of Vault or OpenBao."""
+    """Convert the ``internal`` data of a Vault or OpenBao lease to this engine's format."""
     fields = {name: str(value) for name, value in (internal.get("template_data") or {}).items()}
     ldif = internal.get("deletion_ldif") or ""
     return {"name": internal.get("name") or "", "deletion_ldif": ldif, "rollback_ldif": "", "fields": fields}

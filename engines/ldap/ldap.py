@@ -12,9 +12,9 @@ from .static_roles import StaticRoleRoutes
 
 
 class Ldap(CredentialRoutes, StaticRoleRoutes, CheckOutRoutes):
-    """Create accounts in an LDAP directory on demand, change the passwords of existing ones, and lend accounts.
+    """Create LDAP accounts on demand, rotate the passwords of existing ones, and check out shared service accounts.
 
-    An account that was created on demand is removed when its lease ends.
+    A dynamically created account is deleted when its lease expires or is revoked.
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:

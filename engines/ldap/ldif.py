@@ -1,7 +1,6 @@
-"""Changes of a directory as text (LDIF, RFC 2849), with templates in their values.
+"""Parses LDIF (RFC 2849) change records whose values are templates.
 
-The text is parsed before the templates are filled. What they result in is therefore always a value, and never another
-line.
+The text is parsed before the templates are rendered, so their output is always a value and cannot inject further lines.
 """
 
 from __future__ import annotations
@@ -22,13 +21,13 @@ _Parts = tuple[tuple[str, str, tuple["Value", ...]], ...]
 
 @dataclass(frozen=True, slots=True)
 class Value:
-    """The template of a value. ``encoded``: what it results in is base64."""
+    """The template of an LDIF value. If ``encoded`` is set, its output is base64."""
 
     template: str
     encoded: bool = False
 
     def fill(self, fields: Mapping[str, str], now: float) -> bytes:
-        """Raises InvalidRequest."""
+        """Render the template, decoding the result if it is base64. Raises InvalidRequest if either fails."""
         text = name_templates.render_text(self.template, fields, now)
         if self.encoded:
             return base64text.decode(text.strip(), f"{self.template[:64]!r} does not result in base64")
@@ -37,28 +36,35 @@ class Value:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A change of one entry. ``kind``: add, modify or delete. ``parts``: what happens to each attribute (add, delete or
-    replace), and its values."""
+    """The template of a change to one entry.
+
+    ``kind`` is add, modify or delete. ``parts`` has the operation (add, delete or replace), the name and the values for
+    each attribute.
+    """
 
     kind: str
     dn: Value
     parts: _Parts = ()
 
     def fill(self, fields: Mapping[str, str], now: float) -> FilledChange:
-        """Raises InvalidRequest."""
-        parts = [(way, name, [value.fill(fields, now) for value in values]) for way, name, values in self.parts]
+        """Render the DN and all values of the change. Raises InvalidRequest if a template fails."""
+        parts = [
+            (operation, name, [value.fill(fields, now) for value in values]) for operation, name, values in self.parts
+        ]
         return FilledChange(self.kind, self.dn.fill(fields, now).decode(errors="replace").strip(), parts)
 
 
 @dataclass(frozen=True, slots=True)
 class FilledChange:
+    """A ``Change`` whose templates have been rendered."""
+
     kind: str
     dn: str
     parts: Sequence[tuple[str, str, Sequence[bytes]]]
 
 
 def parse(text: str) -> list[Change]:
-    """Return the changes in a text. Raises InvalidRequest."""
+    """Parse LDIF text into change templates. Raises InvalidRequest if it is malformed."""
     changes: list[Change] = []
     record: list[_Line] = []
     for line in [*_lines(base64text.bare(dedent(text.replace("\r\n", "\n")))), _Line(0, "")]:
@@ -76,30 +82,32 @@ class _Line:
     text: str
 
     def wrong(self, problem: str) -> InvalidRequest:
+        """Return an InvalidRequest that reports ``problem`` with this line's number."""
         return InvalidRequest(f"LDIF, line {self.number}: {problem}")
 
     def read(self) -> tuple[str, Value]:
-        """Return the name and the value. Raises InvalidRequest."""
-        found = _LINE.fullmatch(self.text)
-        if found is None:
+        """Parse the line into its name and value. Raises InvalidRequest if it is malformed or refers to a URL."""
+        match = _LINE.fullmatch(self.text)
+        if match is None:
             raise self.wrong("it must have the form NAME: VALUE, or NAME:: VALUE for base64")
-        if found[2] == ":<":
+        if match[2] == ":<":
             raise self.wrong("values cannot come from files or URLs")
-        return found[1], Value(found[3], encoded=found[2] == "::")
+        return match[1], Value(match[3], encoded=match[2] == "::")
 
 
 def _lines(text: str) -> list[_Line]:
-    """The lines without comments. A line that begins with a space continues the one before it."""
-    found: list[_Line] = []
+    """Return the unfolded lines, without comments and the version line. A leading space continues the previous line."""
+    lines: list[_Line] = []
     for number, line in enumerate(text.split("\n"), 1):
-        if line.startswith(" ") and line.strip() and found and found[-1].text.strip():
-            found[-1] = _Line(found[-1].number, found[-1].text + line[1:])
+        if line.startswith(" ") and line.strip() and lines and lines[-1].text.strip():
+            lines[-1] = _Line(lines[-1].number, lines[-1].text + line[1:])
         else:
-            found.append(_Line(number, line))
-    return [line for line in found if not line.text.startswith(("#", "version:"))]
+            lines.append(_Line(number, line))
+    return [line for line in lines if not line.text.startswith(("#", "version:"))]
 
 
 def _change(record: Sequence[_Line]) -> Change:
+    """Parse the lines of one LDIF record. Raises InvalidRequest if they are malformed."""
     name, dn = record[0].read()
     if name.lower() != "dn":
         raise record[0].wrong("a change begins with dn:")
@@ -116,33 +124,33 @@ def _change(record: Sequence[_Line]) -> Change:
 
 
 def _attributes(lines: Sequence[_Line], first: _Line) -> _Parts:
-    """The attributes of a new entry."""
-    found: dict[str, list[Value]] = {}
+    """Parse the attributes of an ``add`` record. ``first`` is its ``dn:`` line, for error messages."""
+    attributes: dict[str, list[Value]] = {}
     for line in lines:
         name, value = line.read()
-        found.setdefault(name, []).append(value)
-    if not found:
+        attributes.setdefault(name, []).append(value)
+    if not attributes:
         raise first.wrong("the entry has no attributes")
-    return tuple(("add", name, tuple(values)) for name, values in found.items())
+    return tuple(("add", name, tuple(values)) for name, values in attributes.items())
 
 
 def _modifications(lines: Sequence[_Line]) -> Iterator[tuple[str, str, tuple[Value, ...]]]:
-    """The parts of a ``modify``, which end with ``-``."""
-    way, attribute, values = "", "", list[Value]()
+    """Yield the operation, attribute and values of each part of a ``modify`` record. Parts end with a ``-`` line."""
+    operation, attribute, values = "", "", list[Value]()
     for line in lines:
         if line.text.strip() == "-":
-            if way:
-                yield way, attribute, tuple(values)
-            way = ""
+            if operation:
+                yield operation, attribute, tuple(values)
+            operation = ""
             continue
         name, value = line.read()
-        if not way:
+        if not operation:
             if name.lower() not in _WAYS:
                 raise line.wrong("a modification begins with add:, delete: or replace:")
-            way, attribute, values = name.lower(), value.template.strip(), []
+            operation, attribute, values = name.lower(), value.template.strip(), []
         elif name.lower() != attribute.lower():
             raise line.wrong(f"a value of {attribute[:64]} must follow, or a line with only -")
         else:
             values.append(value)
-    if way:
-        yield way, attribute, tuple(values)
+    if operation:
+        yield operation, attribute, tuple(values)

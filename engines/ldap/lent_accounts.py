@@ -1,4 +1,4 @@
-"""The service accounts of a library: who has one, and its password, which changes whenever it comes back."""
+"""The service accounts of library sets: their check-out state, and the rotation of their passwords at check-in."""
 
 from __future__ import annotations
 
@@ -14,13 +14,16 @@ from ..accounts import Event, PasswordChanges
 from .configured import Configured, check_encrypted
 
 ADOPTED = "adopted"
-"""The id of check-outs from Vault or OpenBao, which have none."""
+"""The placeholder ID for check-outs migrated from Vault or OpenBao, which have no IDs."""
 
 
 @dataclass(frozen=True, slots=True)
 class LentAccount(AutomatedRotation):
-    """An account as stored. ``check_out``: id of the current check-out; empty: none. ``entity`` and ``token``: who has
-    checked it out. ``ready``: whether it has got its first password."""
+    """A stored service account of a library set.
+
+    ``check_out`` is the ID of the current check-out, or empty if there is none. ``entity`` and ``token`` identify the
+    borrower. ``ready`` is whether the first password has been set.
+    """
 
     username: str = ""
     set_name: str = ""
@@ -35,29 +38,34 @@ class LentAccount(AutomatedRotation):
         return self.ready and not self.check_out
 
     def belongs_to(self, req: Request) -> bool:
-        """Return whether the client has checked the account out."""
+        """Return whether the request comes from the entity or token that checked the account out."""
         entity = req.client.entity_id if req.client else ""
         return bool((entity and entity == self.entity) or (self.token and self.token == token_of(req)))
 
     def status(self) -> dict[str, object]:
-        """Return what is shown of the account."""
-        shown = {"borrower_client_token": self.token, "borrower_entity_id": self.entity}
-        return {"available": self.is_available, **{name: value for name, value in shown.items() if value}}
+        """Return the account's availability and borrower, for the ``status`` response."""
+        borrower = {"borrower_client_token": self.token, "borrower_entity_id": self.entity}
+        return {"available": self.is_available, **{name: value for name, value in borrower.items() if value}}
 
 
 def token_of(req: Request) -> str:
-    """Return what identifies the client's token, and reveals nothing about it; empty for a batch token."""
+    """Return a hash of the calling token's accessor, which identifies it without revealing it.
+
+    The result is empty for a batch token.
+    """
     accessor = req.client.accessor if req.client else ""
     return hashlib.sha256(accessor.encode()).hexdigest()[:40] if accessor else ""
 
 
 def key_of(username: str) -> str:
-    """Return the name of an account in the store."""
+    """Return the record name of a service account: its lowercased, URL-quoted username."""
     return quote(username.lower(), safe="@")
 
 
 @dataclass(frozen=True, slots=True)
 class _ServiceAccount:
+    """Adapts a service account to the ``Account`` protocol."""
+
     engine: Configured
     username: str
 
@@ -69,7 +77,7 @@ class _ServiceAccount:
 
 
 class LentPasswords(PasswordChanges[LentAccount]):
-    """How the passwords of service accounts are stored and changed. With a new password, an account is available."""
+    """Stores and rotates the passwords of service accounts. A successful rotation also checks the account in."""
 
     kind = "library"
     engine: Configured
@@ -82,6 +90,7 @@ class LentPasswords(PasswordChanges[LentAccount]):
         view.put(f"service-account/{name}", record.dump())
 
     def remove(self, view: View, account: LentAccount) -> None:
+        """Delete the record of an account, with its scheduled rotation and its pending passwords."""
         name = key_of(account.username)
         self.unschedule(view, name, account)
         self.pending.clear(view, name)

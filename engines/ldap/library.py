@@ -1,4 +1,4 @@
-"""Sets of service accounts, of which clients borrow one at a time: ``library``."""
+"""Library sets: groups of service accounts that clients can check out (``library``)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _DAY = 86400
 
 @dataclass(frozen=True, slots=True)
 class LibrarySet(Settings):
-    """A set as stored."""
+    """A stored library set."""
 
     service_account_names: Annotated[
         tuple[str, ...], Field("Names of existing accounts, as in the attribute userattr. Each can be in one set.")
@@ -62,7 +62,7 @@ class LibraryRoutes(Configured):
 
     @read("library/{name:nested}")
     async def read_set(self, req: Request, p: NestedName) -> dict[str, Any]:
-        """Show a set."""
+        """Read a library set."""
         return existing(await self.stored_set(req.storage, p.name)).wire()
 
     async def set_exists(self, req: Request, p: NestedName) -> bool:
@@ -70,14 +70,17 @@ class LibraryRoutes(Configured):
 
     @update("library/{name:nested}", exists="set_exists", external=True)
     async def write_set(self, req: Request, p: SetParams) -> Response | None:
-        """Create or change a set. Accounts that are new in it get a new password."""
-        given = {name: getattr(p, name) for name in p.given - {"name"}}
-        given |= (
-            {"service_account_names": tuple(given["service_account_names"])} if "service_account_names" in given else {}
+        """Create or update a library set. The passwords of newly added accounts are rotated."""
+        updates = {name: getattr(p, name) for name in p.given - {"name"}}
+        updates |= (
+            {"service_account_names": tuple(updates["service_account_names"])}
+            if "service_account_names" in updates
+            else {}
         )
-        return await self._write_set(p.name, given)
+        return await self._write_set(p.name, updates)
 
-    async def _write_set(self, name: str, given: dict[str, Any]) -> Response | None:
+    async def _write_set(self, name: str, updates: dict[str, Any]) -> Response | None:
+        """Apply ``updates`` to a set, validate it, and store it while holding the locks of the added accounts."""
         config = await self.config()
         if config.self_managed:
             raise InvalidRequest("the mount is self-managed, so it has no account that could change others")
@@ -87,10 +90,10 @@ class LibraryRoutes(Configured):
             raise InvalidRequest(
                 "the name of a set cannot begin with manage/: there, accounts of all sets are checked in"
             )
-        new = replace(old, **given)
+        new = replace(old, **updates)
         new.check()
-        known = {key_of(username) for username in old.service_account_names}
-        added = [username for username in new.service_account_names if key_of(username) not in known]
+        existing_keys = {key_of(username) for username in old.service_account_names}
+        added = [username for username in new.service_account_names if key_of(username) not in existing_keys]
         entries = {username: await self.entry(username) for username in added}
         if len({dn.lower() for dn in entries.values()}) < len(entries):
             raise InvalidRequest("service_account_names contains an account twice")
@@ -100,38 +103,47 @@ class LibraryRoutes(Configured):
             return await self._add(name, old, new, entries)
 
     async def _add(self, name: str, old: LibrarySet, new: LibrarySet, entries: Mapping[str, str]) -> Response | None:
-        """Store a set, and give its new accounts passwords. ``entries``: their DNs by name."""
+        """Store a set, and rotate the passwords of its new accounts. ``entries`` maps their usernames to their DNs.
+
+        If the directory rejects the first rotation, the ``old`` set is restored and the error is raised. Other failures
+        become warnings.
+        """
         await self.system.transact(lambda view: self._keep_set(view, name, new, entries))
-        problems = []
+        warnings = []
         for username in entries:
             try:
                 await self.lent.change(key_of(username), unless=lambda account: account.ready)
             except AccountFailed as error:
-                if username == next(iter(entries)) and isinstance(error, Refused):  # probably, no change is allowed
+                # The bind account probably may not change any password.
+                if username == next(iter(entries)) and isinstance(error, Refused):
                     await self.system.transact(lambda view: self._keep_set(view, name, old))
                     raise
-                problems.append(f"{username} is not available until its password can be changed: {error}")
-        return Response(warnings=problems) if problems else None
+                warnings.append(f"{username} is not available until its password can be changed: {error}")
+        return Response(warnings=warnings) if warnings else None
 
     async def _keep_set(
         self, view: View, name: str, new: LibrarySet, entries: Mapping[str, str] = MappingProxyType({})
     ) -> None:
-        """Store a set, which is deleted if it has no accounts. ``entries``: DNs of accounts to add, by name. Raises
-        InvalidRequest if an account to remove is checked out, or one to add has another owner."""
+        """Store a set and add or remove its accounts, or delete the set if it has none.
+
+        ``entries`` maps the usernames of added accounts to their DNs. Raises InvalidRequest if a removed account is
+        checked out, or an added one is already managed elsewhere.
+        """
         for username, dn in entries.items():
             await check_free(view, username, dn, f"library/{name}")
             claim_entry(view, username, dn)
         old = await self.stored_set(view, name) or LibrarySet()
-        kept = {key_of(username) for username in new.service_account_names}
+        retained_keys = {key_of(username) for username in new.service_account_names}
         for account in await self.accounts(view, old.service_account_names):
-            if key_of(account.username) not in kept:
+            if key_of(account.username) not in retained_keys:
                 if account.check_out:
                     raise InvalidRequest(f'"{account.username}" can\'t be deleted because it is currently checked out')
                 self.lent.remove(view, account)
                 await release(view, account.username)
         for username in new.service_account_names:
             if await self.lent.stored(view, key_of(username)) is None:
-                # If the server dies before the account has its first password, it gets one after the next start.
+                # Due immediately, so that the account gets its first password after a restart if the server crashes
+                # first.
                 account = LentAccount(username=username, set_name=name, due=self.clock.time())
                 self.lent.keep(view, key_of(username), None, account)
                 claim(view, username, f"library/{name}")
@@ -142,30 +154,33 @@ class LibraryRoutes(Configured):
 
     @delete("library/{name:nested}", loses="details")
     async def delete_set(self, req: Request, p: NestedName) -> None:
-        """Delete a set whose accounts are all checked in. Nobody knows their passwords then."""
+        """Delete a library set. All its accounts must be checked in, and their passwords are discarded."""
         await self._keep_set(req.storage, p.name, LibrarySet())
 
     @read("library/{name:nested}/status")
     async def read_status(self, req: Request, p: NestedName) -> dict[str, Any]:
-        """Show which accounts are available, and who has the others."""
-        found = await self.existing_set(req.storage, p.name)
+        """Show which accounts of a set are available, and who has checked out the others."""
+        library_set = await self.existing_set(req.storage, p.name)
         return {
             account.username: account.status()
-            for account in await self.accounts(req.storage, found.service_account_names)
+            for account in await self.accounts(req.storage, library_set.service_account_names)
         }
 
     # Storage
 
     async def stored_set(self, view: ReadView, name: str) -> LibrarySet | None:
+        """Return a library set, or None if it does not exist."""
         raw = await view.get(f"library/{name}")
         return None if raw is None else LibrarySet.load(raw)
 
     async def existing_set(self, view: ReadView, name: str) -> LibrarySet:
-        found = await self.stored_set(view, name)
-        if found is None:
+        """Return a library set. Raises InvalidRequest if it does not exist."""
+        library_set = await self.stored_set(view, name)
+        if library_set is None:
             raise InvalidRequest(f'"{name}" doesn\'t exist')
-        return found
+        return library_set
 
     async def accounts(self, view: ReadView, usernames: Iterable[str]) -> Sequence[LentAccount]:
-        found = [await self.lent.stored(view, key_of(username)) for username in usernames]
-        return [account for account in found if account is not None]
+        """Return the stored service accounts with these usernames, skipping those that do not exist."""
+        accounts = [await self.lent.stored(view, key_of(username)) for username in usernames]
+        return [account for account in accounts if account is not None]

@@ -1,10 +1,11 @@
-"""Which role or library has an account. Two of them would change its password without knowing of each other.
+"""Tracks which static role or library set owns each account, so that no two of them rotate the same password.
 
-managed/<name>          the owner: ``static-role/NAME`` or ``library/NAME``
-managed/<name>/entry    DN of the account in the directory
-entries/<dn>            name of the account with this DN
+    managed/<name>          the owner: ``static-role/NAME`` or ``library/NAME``
+    managed/<name>/entry    DN of the account in the directory
+    entries/<dn>            name of the account with this DN
 
-An account has several names, because directories ignore some spaces, for example. So its DN decides.
+Different names can refer to the same account, for example because directories ignore some spaces, so accounts are also
+identified by their DN.
 """
 
 from __future__ import annotations
@@ -16,29 +17,32 @@ from ...framework.storage import ReadView, View
 
 
 def _quoted(name: str) -> str:
+    """Return a username or DN as a storage key segment: lowercased and URL-quoted."""
     return quote(name.lower(), safe="@")
 
 
 async def check_free(view: ReadView, username: str, dn: str, owner: str) -> None:
-    """Raise InvalidRequest if another ``owner`` has the account, or if it is managed under another name."""
-    name, known = _quoted(username), await view.get(f"entries/{_quoted(dn)}")
-    for each in {name, known.decode() if known else name}:
-        raw = await view.get(f"managed/{each}")
-        if raw is not None and (each, raw.decode()) != (name, owner):
+    """Raise InvalidRequest if the account has an owner other than ``owner``, or is managed under another name."""
+    name, name_for_dn = _quoted(username), await view.get(f"entries/{_quoted(dn)}")
+    for candidate in {name, name_for_dn.decode() if name_for_dn else name}:
+        raw = await view.get(f"managed/{candidate}")
+        if raw is not None and (candidate, raw.decode()) != (name, owner):
             raise InvalidRequest(f'"{username}" is already managed by the secrets engine: see {raw.decode()}')
 
 
 def claim(view: View, username: str, owner: str) -> None:
+    """Record ``owner`` (``static-role/NAME`` or ``library/NAME``) as the owner of an account."""
     view.put(f"managed/{_quoted(username)}", owner.encode())
 
 
 def claim_entry(view: View, username: str, dn: str) -> None:
-    """Record the DN of an account. It only counts as long as the account has an owner."""
+    """Record the DN of an account. The record has an effect only while the account has an owner."""
     view.put(f"managed/{_quoted(username)}/entry", dn.encode())
     view.put(f"entries/{_quoted(dn)}", _quoted(username).encode())
 
 
 async def release(view: View, username: str) -> None:
+    """Delete the records of an account's owner and DN, so that another role or set can manage it."""
     name = f"managed/{_quoted(username)}"
     view.delete(name)
     if dn := await view.get(f"{name}/entry"):  # accounts that were added by earlier versions have none

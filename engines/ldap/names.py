@@ -1,4 +1,4 @@
-"""Names with slashes, such as ``team/web``. They are listed folder by folder."""
+"""Hierarchical names, such as ``team/web``, which are listed one folder at a time."""
 
 from __future__ import annotations
 

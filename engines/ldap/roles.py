@@ -18,7 +18,9 @@ from .ldif import FilledChange, parse
 from .names import Folder, NestedName, listed_in
 
 USERNAME = 'v_{{.DisplayName}}_{{.RoleName | replace "/" "_"}}_{{random 10}}_{{unix_time}}'
-"""As in Vault, but without the slashes of role names, which Active Directory does not allow."""
+"""The default username template. It is Vault's, except that it replaces the slashes in role names, which Active
+Directory does not allow.
+"""
 
 _EXAMPLE = {
     "Username": "user", "Password": "password", "DisplayName": "token", "RoleName": "role", "IssueTime": "",
@@ -30,7 +32,7 @@ _LDIF = replace(STRING, parse=lambda raw: decode_text(STRING.parse(raw)))
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    """A role as stored."""
+    """A stored dynamic role."""
 
     creation_ldif: Annotated[
         str, Field("Changes that create an account: LDIF with {{.Username}} and {{.Password}}, or its base64.", _LDIF)
@@ -55,19 +57,21 @@ class Role(Settings):
         render(self.username_template or USERNAME, {"DisplayName": "token", "RoleName": "role"}, 0.0)
 
     def warnings(self) -> list[str]:
-        """Return a warning if accounts would remain."""
+        """Return a warning for each entry that ``creation_ldif`` adds but ``deletion_ldif`` does not mention."""
         deleted = {change.dn.lower() for change in _example("deletion_ldif", self.deletion_ldif)}
-        left = [
+        leftover_dns = [
             change.dn for change in _example("creation_ldif", self.creation_ldif)
             if change.kind == "add" and change.dn.lower() not in deleted
         ]  # fmt: skip
-        return [f"deletion_ldif does not contain {dn!r}, which creation_ldif adds: it would remain" for dn in left]
+        return [
+            f"deletion_ldif does not contain {dn!r}, which creation_ldif adds: it would remain" for dn in leftover_dns
+        ]
 
     def wire(self) -> dict[str, Any]:
-        shown = Settings.wire(self)
+        data = Settings.wire(self)
         if not self.password_policy:
-            del shown["password_policy"]
-        return shown
+            del data["password_policy"]
+        return data
 
 
 class RoleParams(NestedName, fields_of=Role):
@@ -75,7 +79,7 @@ class RoleParams(NestedName, fields_of=Role):
 
 
 def _example(name: str, text: str) -> list[FilledChange]:
-    """The changes of one account. Raises InvalidRequest."""
+    """Render the LDIF in the setting ``name`` with sample values. Raises InvalidRequest if it is invalid."""
     try:
         return [change.fill(_EXAMPLE, 0.0) for change in parse(text)]
     except InvalidRequest as error:
@@ -93,19 +97,21 @@ class RoleRoutes(Configured, StoredRoles[Role]):
 
     @read("role/{name:nested}")
     async def read_role(self, req: Request, p: NestedName) -> dict[str, Any]:
-        """Show a dynamic role."""
+        """Read a dynamic role."""
         return existing(await self.role(req.storage, p.name)).wire()
 
     @update("role/{name:nested}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or change a dynamic role. Settings that are missing stay as they are."""
+        """Create or update a dynamic role. Omitted settings keep their values."""
         role = (await self.role(req.storage, p.name) or Role()).changed(p)
         self.store_role(req, p.name, role)
         return Response(warnings=warnings) if (warnings := role.warnings()) else None
 
     @delete("role/{name:nested}", loses="nothing")
     async def delete_role(self, req: Request, p: NestedName) -> None:
-        """Delete a dynamic role. Its accounts remain until their leases end, and cannot be renewed."""
+        """Delete a dynamic role. Its accounts remain until their leases expire or are revoked, and cannot be
+        renewed.
+        """
         if await self.role_exists(req, p):
             req.storage.delete(f"role/{p.name}")
             req.notify("ldap/role-delete", lambda: {"name": p.name})

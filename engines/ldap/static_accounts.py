@@ -1,4 +1,4 @@
-"""Static roles as stored, and how the passwords of their accounts are changed."""
+"""The stored form of static roles, and the rotation of their passwords."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ from .managed import claim
 
 @dataclass(frozen=True, slots=True)
 class StaticRole(AutomatedRotation):
-    """A static role as stored. ``password`` is empty as long as nobody has told it. ``rotated``: when it was changed
-    last, in seconds since the epoch."""
+    """A stored static role.
+
+    ``password`` is empty while it is unknown. ``rotated`` is the time of the last rotation, in seconds since the epoch.
+    """
 
     username: Annotated[str, Field("Name of an existing account, as in the attribute userattr.")] = ""
     dn: Annotated[str, Field("DN of the account. Default: it is searched by its name below userdn.")] = ""
@@ -55,7 +57,7 @@ class StaticRole(AutomatedRotation):
 
 @dataclass(frozen=True, slots=True)
 class _StaticAccount:
-    """The account of a role. It changes its password itself if the mount is self-managed."""
+    """Adapts a static role's account to ``Account``. On a self-managed mount, it changes its own password."""
 
     engine: Configured
     role: StaticRole
@@ -74,7 +76,7 @@ class _StaticAccount:
 
 
 class StaticPasswords(PasswordChanges[StaticRole]):
-    """How the passwords of static roles are stored and changed."""
+    """Stores and rotates the passwords of static roles."""
 
     kind = "static"
     engine: Configured
@@ -105,7 +107,7 @@ class StaticPasswords(PasswordChanges[StaticRole]):
         await self.entry(record)
 
     async def entry(self, record: StaticRole) -> str:
-        """Return the DN of the account. Raises CaveauError, as ``check`` does."""
+        """Return the DN of the role's account. Raises CaveauError if it does not exist or cannot be rotated."""
         config = await self.engine.config()
         check_encrypted(config)
         if not config.self_managed:
@@ -121,6 +123,6 @@ class StaticPasswords(PasswordChanges[StaticRole]):
         return await self.engine.new_password(await self.engine.config(), record.password_policy)
 
     def event(self, name: str, record: StaticRole) -> Event:
-        """The first password of a role is not a rotation."""
+        """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["ldap/static-creds-create", *(["ldap/rotate"] if record.rotated else [])]
         return Event(types, f"rotate-role/{name}", {"name": name, "data_path": f"static-cred/{name}"})

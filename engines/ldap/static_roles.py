@@ -1,4 +1,4 @@
-"""Existing accounts whose passwords are changed regularly: ``static-role``, ``static-cred`` and ``rotate-role``."""
+"""Static roles, which rotate the passwords of existing accounts: ``static-role``, ``static-cred``, ``rotate-role``."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class StaticRoleRoutes(Configured):
 
     @read("static-role/{name:nested}")
     async def read_static_role(self, req: Request, p: NestedName) -> dict[str, Any]:
-        """Show a static role without the password."""
+        """Read a static role, without its password."""
         return existing(await self.static.stored(req.storage, p.name)).wire()
 
     async def static_role_exists(self, req: Request, p: NestedName) -> bool:
@@ -45,11 +45,10 @@ class StaticRoleRoutes(Configured):
 
     @update("static-role/{name:nested}", exists="static_role_exists", external=True)
     async def write_static_role(self, req: Request, p: StaticRoleParams) -> Response | None:
-        """Create or change a static role. When it is created, the account gets a new password, unless
-        skip_import_rotation is set."""
+        """Create or update a static role. Creating one rotates the password, unless skip_import_rotation is set."""
         old = await self.static.stored(req.storage, p.name)
-        given = given_schedule({name: getattr(p, name) for name in p.given - {"name"}})
-        role = replace(old or StaticRole(), **given)
+        updates = given_schedule({name: getattr(p, name) for name in p.given - {"name"}})
+        role = replace(old or StaticRole(), **updates)
         role.check()
         if old is None:
             if not p.given & {"rotation_period", "rotation_schedule"}:
@@ -63,13 +62,13 @@ class StaticRoleRoutes(Configured):
             raise InvalidRequest("cannot update static account username: create another static role")
         if role.dn not in ("", old.dn):
             raise InvalidRequest("cannot update static account distinguished name (dn): create another static role")
-        if role.schedule() != old.schedule():  # the past times of a new cron expression do not count
+        if role.schedule() != old.schedule():  # Past occurrences of a new cron expression do not count.
             now = self.clock.time()
             role = replace(role, due=role.due_after(now if role.rotation_schedule else role.rotated or now))
         warnings = []
         if role.password != old.password:
             warnings = await self._password_warnings(p.name, role)
-            if warnings and old.password:  # such as the first password, in a script that runs again
+            if warnings and old.password:  # Keep the stored password, e.g. if a script is rerun with the original one.
                 role = replace(role, password=old.password)
         self.static.keep(req.storage, p.name, old, role)
         req.notify("ldap/static-role-update", lambda: {"name": p.name})
@@ -78,7 +77,7 @@ class StaticRoleRoutes(Configured):
     async def _create_static_role(
         self, req: Request, p: StaticRoleParams, role: StaticRole, dn: str
     ) -> Response | None:
-        """``dn``: that of the account."""
+        """Claim the account ``dn``, store the role, and rotate its password unless ``skip_import_rotation`` applies."""
         config = await self.config()
 
         async def reserve(view: View) -> None:
@@ -100,7 +99,8 @@ class StaticRoleRoutes(Configured):
 
             await self.system.transact(create)
         if not role.skip_import_rotation:
-            # With its own account only, nobody could help if the server died and the role was not stored yet.
+            # A self-managed role is stored before its first rotation. Otherwise, a crash could lose its password, and
+            # there is no bind account to reset it.
             await self.static.change(p.name, None if config.self_managed else role)
         self.system.notify("ldap/static-role-create", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
@@ -126,13 +126,13 @@ class StaticRoleRoutes(Configured):
 
     @read("static-cred/{name:nested}")
     async def read_static_credentials(self, req: Request, p: NestedName) -> dict[str, Any]:
-        """Show the current password of a static role's account."""
+        """Read the current credentials of a static role."""
 
-        async def look(view: View) -> tuple[StaticRole | None, list[str]]:
+        async def load_state(view: View) -> tuple[StaticRole | None, list[str]]:
             return await self.static.stored(view, p.name), await self.static.pending.passwords(view, p.name)
 
-        # One transaction: between two reads, a change could end, and the old password would be shown.
-        role, pending = await self.system.transact(look)
+        # Use one transaction: a rotation could finish between two reads, and the old password would be returned.
+        role, pending = await self.system.transact(load_state)
         if role is None:
             raise InvalidRequest(f"unknown role: {p.name}")
         password = await self.static.current(p.name, role, pending)
@@ -150,12 +150,12 @@ class StaticRoleRoutes(Configured):
 
     @update("rotate-role/{name:nested}", external=True)
     async def rotate_role(self, req: Request, p: NestedName) -> None:
-        """Change the password of a static role's account now."""
+        """Rotate the password of a static role immediately."""
         if await self.static.stored(req.storage, p.name) is None:
             raise InvalidRequest(f"role doesn't exist: {p.name}")
         await self.static.change(p.name)
 
     @recover("static")
     async def settle_static(self, req: Request, intent: Intent) -> None:
-        """Make the directory and the stored role agree after a change of the password was interrupted."""
+        """Recover an interrupted rotation, so that the directory and the stored role have the same password."""
         await self.static.settle(intent)

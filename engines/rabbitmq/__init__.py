@@ -1,6 +1,6 @@
-"""The rabbitmq engine: users of RabbitMQ that exist for a limited time.
+"""The RabbitMQ secrets engine, which issues dynamic RabbitMQ users.
 
-``config``, ``lease`` and ``roles/<name>`` are stored as JSON. ``management`` talks to RabbitMQ.
+``config``, ``lease`` and ``roles/<name>`` are stored as JSON. ``management`` is the client for RabbitMQ's API.
 """
 
 from .rabbitmq import RabbitMq

@@ -1,4 +1,4 @@
-"""Takes over the data of the rabbitmq engine of Vault and OpenBao."""
+"""Migrates the data of the RabbitMQ engine of Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from .roles import Role, new_role
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the connection, lease settings and roles from ``old`` to ``new``."""
     with reported(new, "config/connection"):
         if stored := old.json("config/connection"):
             settings = {name: value for name, value in stored.items() if name in Connection.specs() and value}

@@ -24,7 +24,7 @@ LEASE = "lease"
 
 T = TypeVar("T")
 ROOT = "root"
-"""The name of the password. There are no others."""
+"""The record name under which the root password is rotated. It is the only such record."""
 PASSWORD_LENGTH = 36
 
 
@@ -34,6 +34,8 @@ class ConnectionParams(Params, fields_of=Connection):
 
 @dataclass(frozen=True, slots=True)
 class Lifetimes(Settings):
+    """The stored lease settings (``config/lease``), which apply to all users."""
+
     ttl: Annotated[int, Field("Lifetime of a user; 0: that of the mount.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum lifetime of a user; 0: that of the mount.", SECONDS)] = 0
 
@@ -56,8 +58,8 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
     async def connection(self) -> Connection:
         """Return the connection. Raises InvalidRequest if there is none.
 
-        This reads outside of the request's transaction. Otherwise, requests that use the connection would fail whenever
-        its settings or its root password change.
+        It is read outside the request's transaction. Otherwise, requests that use it would fail whenever its settings
+        or its root password change.
         """
         connection = await self.system.transact(self.config)
         if connection is None:
@@ -65,28 +67,29 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
         return connection
 
     async def login(self) -> Login:
-        """Return how the root user logs in, even during a change of its password. Raises InvalidRequest."""
+        """Return the root user's credentials, including pending passwords. Raises InvalidRequest if not configured."""
         connection = await self.connection()
         return connection.login(await self.system.transact(lambda view: self.root.pending.passwords(view, ROOT)))
 
-    async def as_root(self, work: Callable[[Login], Awaitable[T]]) -> T:
-        """Do ``work`` as the root user; again if its password has changed in the meantime."""
+    async def as_root(self, operation: Callable[[Login], Awaitable[T]]) -> T:
+        """Run ``operation`` with the root user's credentials, retrying after a 401 if they have changed meanwhile."""
         login = await self.login()
         while True:
             try:
-                return await work(login)
+                return await operation(login)
             except ApiError as error:
-                used, login = login, await self.login()
-                if error.answered != 401 or login == used:
+                previous_login, login = login, await self.login()
+                if error.answered != 401 or login == previous_login:
                     raise
 
     async def lifetimes(self, storage: ReadView) -> Lifetimes | None:
+        """Return the stored lease settings, or None if there are none."""
         raw = await storage.get(LEASE)
         return None if raw is None else Lifetimes.load(raw)
 
     @update("config/connection")
     async def write_connection(self, req: Request, p: ConnectionParams) -> None:
-        """Set the connection. If its user and address stay the same, the password can be left out."""
+        """Configure the connection to RabbitMQ. The password can be omitted if the username and URI are unchanged."""
         async with self.root.writing(req.storage, ROOT):
             old = await self.config(req.storage) or Connection()
             connection = _completed(p, old).scheduled(old, self.clock.time())
@@ -104,18 +107,21 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
 
     @read("config/lease")
     async def read_lifetimes(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how long users exist."""
+        """Read the TTL and maximum TTL of generated users."""
         return existing(await self.lifetimes(req.storage)).wire()
 
     @update("config/lease")
     async def write_lifetimes(self, req: Request, p: LifetimeParams) -> None:
-        """Set how long users exist."""
+        """Set the TTL and maximum TTL of generated users."""
         req.storage.put(LEASE, Lifetimes.given(p).dump())
 
 
 def _completed(p: ConnectionParams, old: Connection) -> Connection:
-    """Return the settings in a request, with the stored root user if it has none: nobody knows the password that
-    ``rotate-root`` has set. As in Vault, another server needs the password again. Raises InvalidRequest."""
+    """Return the connection in a request, with an omitted URI, username or password taken from ``old``.
+
+    The stored password must be reusable, because clients do not know it after ``rotate-root``. As in Vault, it is not
+    reused for another server or user. Raises InvalidRequest if a setting is missing or invalid.
+    """
     new = Connection.given(p)
     new = replace(new, connection_uri=new.connection_uri or old.connection_uri, username=new.username or old.username)
     if not new.password and (new.username, new.connection_uri) == (old.username, old.connection_uri):
@@ -128,7 +134,7 @@ def _completed(p: ConnectionParams, old: Connection) -> Connection:
 
 
 class RootAccount:
-    """Implements ``Account`` of ``engines/accounts``."""
+    """Adapts RabbitMQ's root user to the ``Account`` protocol."""
 
     def __init__(self, rabbitmq: Management, login: Login) -> None:
         self._rabbitmq = rabbitmq
@@ -147,11 +153,13 @@ class RootAccount:
         try:
             await self._rabbitmq.change_password(self._login, password)
         except ApiError as error:
-            refused = 400 <= error.answered < 500
-            raise (Refused if refused else AccountFailed)(str(error)) from None
+            rejected = 400 <= error.answered < 500
+            raise (Refused if rejected else AccountFailed)(str(error)) from None
 
 
 class RootPassword(PasswordChanges[Connection]):
+    """Stores and rotates the password of RabbitMQ's root user."""
+
     kind = "root"
     engine: ConfigRoutes
 
@@ -186,11 +194,11 @@ class RootPassword(PasswordChanges[Connection]):
 class RootUserRoutes(ConfigRoutes):
     @update("rotate-root", external=True)
     async def rotate_root(self, req: Request, p: NoParams) -> None:
-        """Give the root user a new password, which only the server knows."""
-        await self.connection()  # there must be one
+        """Rotate the password of the root user. The new password is never returned."""
+        await self.connection()  # Raises if there is no connection.
         await self.root.change(ROOT)
 
     @recover("root")
     async def settle_root(self, req: Request, intent: Intent) -> None:
-        """Complete a change of the password that was interrupted."""
+        """Recover an interrupted rotation of the root password."""
         await self.root.settle(intent)

@@ -1,4 +1,4 @@
-"""The connection to RabbitMQ, as stored, and how its root user logs in."""
+"""The stored connection to RabbitMQ, and the credentials of its root user."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ...framework.schedules import AutomatedRotation
 
 @dataclass(frozen=True, slots=True)
 class Connection(AutomatedRotation):
-    """The password that changes is that of the root user."""
+    """The stored connection settings. The rotation schedule applies to the root user's password."""
 
     connection_uri: Annotated[str, Field("URL of RabbitMQ's management API, such as https://mq.example.com:15671.")] = (
         ""
@@ -24,13 +24,16 @@ class Connection(AutomatedRotation):
     username_template: Annotated[str, Field("Template for the names of new users.")] = ""
 
     def login(self, pending: Sequence[str] = ()) -> Login:
-        """``pending``: passwords that RabbitMQ may already have, because a change is in progress or was interrupted."""
+        """Return the root user's credentials, with the stored password followed by the ``pending`` ones.
+
+        RabbitMQ may already have a pending password if a rotation is in progress or was interrupted.
+        """
         return Login(self.connection_uri, self.username, (self.password, *pending))
 
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """How the root user logs in. RabbitMQ has one of the ``passwords``."""
+    """The API URI and credentials of the root user. One of ``passwords`` is the valid one."""
 
     uri: str
     username: str

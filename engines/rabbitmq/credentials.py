@@ -1,4 +1,4 @@
-"""Users that exist for a limited time: ``creds``."""
+"""Dynamic RabbitMQ credentials: the ``creds`` route, and the renewal and revocation of its leases."""
 
 from __future__ import annotations
 
@@ -14,19 +14,20 @@ from .config import PASSWORD_LENGTH, ConfigRoutes, Lifetimes
 from .roles import RabbitmqRoles
 
 _USERNAME = '{{ printf "%s-%s" (.DisplayName) (uuid) }}'
-_CREATE = "rabbitmq/creds-create"  # the type of event
+_CREATE = "rabbitmq/creds-create"
 
 
 class CredentialRoutes(ConfigRoutes, RabbitmqRoles):
     @read("creds/{name}", writes=True, external=True)
     async def create_user(self, req: Request, p: RoleName) -> Response:
-        """Create a user of RabbitMQ. It is removed when its lease ends."""
+        """Generate RabbitMQ credentials for a role. The user is deleted when its lease expires or is revoked."""
         with telling_failure(self.system, [_CREATE], req.path, {"name": p.name}):
             response = await self._create_user(req, p.name)
         req.notify(_CREATE, lambda: {"name": p.name})
         return response
 
     async def _create_user(self, req: Request, name: str) -> Response:
+        """Create a RabbitMQ user for the role ``name``, and return its credentials with a lease."""
         role = await self.system.transact(lambda view: self.role(view, name))
         if role is None:
             raise InvalidRequest(f"unknown role: {name}")
@@ -43,23 +44,23 @@ class CredentialRoutes(ConfigRoutes, RabbitmqRoles):
         return Response(data={"username": username, "password": password}, lease=lease)
 
     async def _check_new(self, username: str) -> None:
-        """Raise InvalidRequest if there is such a user. RabbitMQ would change it, and the end of the lease would remove
-        it."""
+        """Raise InvalidRequest if the user exists, because creation would overwrite it and revocation delete it."""
         if await self.as_root(lambda root: self.rabbitmq.exists(root, username)):
             raise InvalidRequest(f"the user {username!r} exists already: add {{{{random 20}}}} to username_template")
 
     @renew("creds")
     async def extend_user(self, req: Request, lease: Lease, increment: int) -> Lease:
-        """Apply the current limits."""
-        if "role" in lease.internal:  # older leases do not know it
+        """Renew a lease with the current lease settings."""
+        if "role" in lease.internal:  # Older leases do not record their role.
             await self.role_to_renew(req.storage, lease.internal["role"])
         return await self._limited(lease)
 
     async def _limited(self, lease: Lease) -> Lease:
-        lifetimes = await self.system.transact(self.lifetimes) or Lifetimes()
-        return replace(lease, ttl=lifetimes.ttl, max_ttl=lifetimes.max_ttl)
+        """Return ``lease`` with the TTL and maximum TTL from ``config/lease``."""
+        lease_config = await self.system.transact(self.lifetimes) or Lifetimes()
+        return replace(lease, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl)
 
     @revoke("creds", external=True)
     async def remove_user(self, req: Request, lease: Lease) -> None:
-        """Remove the user, and so close its connections."""
+        """Delete the user of a lease, which also closes its connections."""
         await self.as_root(lambda root: self.rabbitmq.delete_user(root, lease.internal["username"]))

@@ -1,4 +1,4 @@
-"""The management API of RabbitMQ (rabbitmq.com/docs/http-api-reference)."""
+"""Client for the RabbitMQ management API (rabbitmq.com/docs/http-api-reference)."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _AT_ONCE = 16
 
 
 class Management:
-    """Sends requests as the root user, a few at a time."""
+    """Sends management API requests as the root user, with limited concurrency."""
 
     def __init__(self) -> None:
         self._client = HttpClient()
-        self._turns = asyncio.Semaphore(_AT_ONCE)  # those who wait for a turn have no time limit here
+        self._turns = asyncio.Semaphore(_AT_ONCE)  # Waiting for a slot has no timeout here.
 
     async def close(self) -> None:
         await self._client.close()
@@ -34,9 +34,11 @@ class Management:
             raise InvalidRequest(f"the user {login.username!r} needs the tag administrator")
 
     async def exists(self, login: Login, username: str) -> bool:
+        """Return whether the RabbitMQ user ``username`` exists."""
         return await self._user(login, username) is not None
 
     async def create_user(self, login: Login, username: str, password: str, role: Role) -> None:
+        """Create a user with the tags, virtual host permissions and topic permissions of ``role``."""
         await self._ask(login, "PUT", _path("users", username), {"password": password, "tags": role.tags})
         for vhost, permissions in role.vhosts.items():
             await self._ask(login, "PUT", _path("permissions", vhost, username), permissions)
@@ -52,10 +54,10 @@ class Management:
         except ApiError as error:
             if error.answered != 404:
                 raise
-            await self.check(login)  # a proxy without RabbitMQ behind it also answers 404
+            await self.check(login)  # A proxy without RabbitMQ behind it also returns 404.
 
     async def change_password(self, login: Login, password: str) -> None:
-        """Give the root user a new password."""
+        """Set the root user's password, keeping its tags."""
         user = await self._user(login, login.username)
         if user is None:
             raise InvalidRequest(f"RabbitMQ has no password for {login.username!r}: another service checks it")
@@ -63,6 +65,7 @@ class Management:
         await self._ask(login, "PUT", path, {"password": password, "tags": user["tags"]})
 
     async def _user(self, login: Login, username: str) -> dict[str, Any] | None:
+        """Return RabbitMQ's record of a user, or None if it does not exist."""
         try:
             return await self._ask(login, "GET", _path("users", username))
         except ApiError as error:
@@ -71,7 +74,7 @@ class Management:
             return None
 
     async def _ask(self, login: Login, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
-        """Send a request, and return the answer. Raises ApiError."""
+        """Send a request and return the JSON response, trying the next password after a 401. Raises ApiError."""
         url = f"{login.uri.rstrip('/')}/api/{path}"
         async with self._turns:
             *others, last = login.passwords
@@ -86,10 +89,12 @@ class Management:
     async def _send(
         self, username: str, password: str, method: str, url: str, body: Mapping[str, Any] | None
     ) -> dict[str, Any]:
+        """Send one request with basic authentication, and return the JSON response."""
         credentials = b64encode(f"{username}:{password}".encode()).decode()
         headers = {"Authorization": f"Basic {credentials}"}
         return await ask(self._client, "RabbitMQ", method, url, body=body, headers=headers, retries={"most": 2})
 
 
 def _path(*names: str) -> str:
+    """Join URL-quoted segments into an API path."""
     return "/".join(quote(name, safe="") for name in names)

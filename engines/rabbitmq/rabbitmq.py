@@ -10,7 +10,7 @@ from .credentials import CredentialRoutes
 
 
 class RabbitMq(CredentialRoutes, RootUserRoutes):
-    """Create users of RabbitMQ on demand. They are removed when their leases end."""
+    """Generate RabbitMQ users on demand. A user is deleted when its lease expires or is revoked."""
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         return ("creds", {"username": internal["username"]}) if secret_type == "creds" else None

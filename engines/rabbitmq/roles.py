@@ -1,4 +1,4 @@
-"""Roles, which define the rights of new users: ``roles``."""
+"""Roles, which define the permissions of new users: ``roles``."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _TOPIC_RIGHTS = ("write", "read")
 
 
 def _objects(raw: Any) -> dict[str, Any]:
-    """A map, or its JSON text, which may be empty."""
-    found: dict[str, Any] = {} if raw == "" else OBJECT.parse(raw)
-    return found
+    """Parse a map or its JSON text. An empty string is an empty map."""
+    parsed: dict[str, Any] = {} if raw == "" else OBJECT.parse(raw)
+    return parsed
 
 
 _MAP = replace(OBJECT, parse=_objects)
@@ -28,7 +28,7 @@ _MAP = replace(OBJECT, parse=_objects)
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    """A role as stored."""
+    """A stored role."""
 
     tags: Annotated[str, Field("Tags of RabbitMQ's management, separated by commas.", COMMA_TEXT)] = ""
     vhosts: Annotated[
@@ -50,31 +50,42 @@ class RabbitmqRoles(RoleRoutes[Role]):
 
     @update("roles/{name:account}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
-        """Create or replace a role. The rights are regular expressions for names of queues and exchanges."""
-        given = Role.given(p)
-        if not given.tags and not req.data.get("vhosts"):  # Terraform sends the text "{}" for a role without rights
+        """Create or replace a role. Permissions are regular expressions that match the names of queues and
+        exchanges.
+        """
+        role = Role.given(p)
+        # Terraform sends the string "{}" for a role without permissions.
+        if not role.tags and not req.data.get("vhosts"):
             raise InvalidRequest("both tags and vhosts not specified")
-        self.store_role(req, p.name, new_role(given.tags, given.vhosts, given.vhost_topics))
+        self.store_role(req, p.name, new_role(role.tags, role.vhosts, role.vhost_topics))
 
 
 def new_role(tags: str, vhosts: Mapping[str, Any], vhost_topics: Mapping[str, Any]) -> Role:
-    """Return a role. Rights that are missing become empty: no name matches. Raises InvalidRequest."""
+    """Return a role with normalized permissions. Raises InvalidRequest if they are malformed.
+
+    An omitted permission becomes an empty pattern, which grants nothing.
+    """
     topics = {
-        vhost: {exchange: _rights(given, _TOPIC_RIGHTS) for exchange, given in _checked(exchanges).items()}
+        vhost: {exchange: _rights(permissions, _TOPIC_RIGHTS) for exchange, permissions in _checked(exchanges).items()}
         for vhost, exchanges in vhost_topics.items()
     }
-    return Role(tags, {vhost: _rights(given, _RIGHTS) for vhost, given in vhosts.items()}, topics)
+    return Role(tags, {vhost: _rights(permissions, _RIGHTS) for vhost, permissions in vhosts.items()}, topics)
 
 
-def _rights(given: Any, names: tuple[str, ...]) -> dict[str, str]:
-    found = {name.lower(): "" if value is None else value for name, value in _checked(given).items()}
-    rights = {name: found.get(name, "") for name in names}
-    if not all(isinstance(value, str) for value in rights.values()):
+def _rights(raw: Any, names: tuple[str, ...]) -> dict[str, str]:
+    """Return the pattern for each permission in ``names``, matching keys case-insensitively and defaulting to "".
+
+    Raises InvalidRequest unless ``raw`` is a map of strings.
+    """
+    patterns = {name.lower(): "" if value is None else value for name, value in _checked(raw).items()}
+    permissions = {name: patterns.get(name, "") for name in names}
+    if not all(isinstance(value, str) for value in permissions.values()):
         raise InvalidRequest(f"{', '.join(names)} must be regular expressions, such as '.*'")
-    return rights
+    return permissions
 
 
-def _checked(given: Any) -> Mapping[str, Any]:
-    if not isinstance(given, Mapping):
-        raise InvalidRequest(f"expected a map of rights, such as {{'read': '.*'}}, got {str(given)[:64]!r}")
-    return given
+def _checked(value: Any) -> Mapping[str, Any]:
+    """Return ``value`` if it is a mapping, and raise InvalidRequest otherwise."""
+    if not isinstance(value, Mapping):
+        raise InvalidRequest(f"expected a map of rights, such as {{'read': '.*'}}, got {str(value)[:64]!r}")
+    return value

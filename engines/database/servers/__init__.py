@@ -1,4 +1,4 @@
-"""The kinds of databases that the engine can manage. Each is a plugin with the same name as in Vault.
+"""The database plugins. Each has the same name as in Vault.
 
 A plugin is a subclass of ``DatabaseServer``, registered as an entry point in the group ``caveau.databases``. The test
 suite ``tests/engines/database/conformance.py`` runs on every one of them.
@@ -21,23 +21,27 @@ from ... import accounts
 
 
 class DatabaseFailed(accounts.AccountFailed):
-    """Nobody knows whether the database does what it was asked for, such as after a lost connection. A statement may
-    still take effect, so a new password must be kept. The message never contains a password."""
+    """A database operation failed with an unknown outcome, for example because the connection was lost.
+
+    The statement may still take effect, so a new password must be kept. The message never contains a password.
+    """
 
 
 class Refused(DatabaseFailed, accounts.Refused):
-    """The database has answered that it refuses a statement, and would refuse the same statement again. A new password
-    is then forgotten, so this is only for errors that certainly mean it, such as wrong syntax. An error about time,
-    locks or other changes does not: the database may still be busy with an earlier attempt."""
+    """The database has definitely rejected a statement, and would reject it again on a retry.
+
+    A pending password is discarded after this error, so raise it only for conclusive failures such as syntax errors.
+    Timeouts, lock errors and conflicts are not conclusive: the database may still be processing an earlier attempt.
+    """
 
 
 class Undone(DatabaseFailed):
-    """The program that manages the database has answered with an error. It has undone what it had begun."""
+    """An external plugin returned an error, and has rolled back its partial work."""
 
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """The part of a credential that the database has to know. One field is set, depending on the type."""
+    """The part of a credential that is sent to the database. One field is set, depending on the credential type."""
 
     password: str = field(default="", repr=False)
     public_key: str = ""  # of an RSA key, in PEM
@@ -54,37 +58,39 @@ NO_CREDENTIAL = Credential()
 
 
 class DatabaseServer(ABC):
-    """The users of one database server.
+    """Base class of database plugins. An instance manages the users of one database server.
 
-    ``statements`` come from the role or connection. The class fills in names and passwords, quoted so that they cannot
-    change the meaning. If there are no statements, the database's defaults are used. All statements of a call take
-    effect together or not at all, if the database allows that. All methods raise DatabaseFailed, or Refused if that is
-    certain, and InvalidRequest if the statements or settings are wrong.
+    ``statements`` come from the role or connection. The plugin substitutes names and passwords, quoted to prevent
+    injection. If there are no statements, the plugin's defaults are used. The statements of one call are atomic if the
+    database supports that. All methods raise DatabaseFailed on failure, Refused if the database definitely rejected the
+    operation, and InvalidRequest if the statements or settings are invalid.
     """
 
     settings: ClassVar[type[Params]]
-    """The settings of a connection. There are warnings about all others."""
+    """The connection settings that the plugin supports. Any others cause a warning."""
     credential_types: ClassVar[frozenset[str]] = frozenset({"password"})
-    """What users can log in with: ``password``, ``rsa_private_key``, ``client_certificate``. The methods get no other
-    credentials."""
+    """The supported credential types, out of ``password``, ``rsa_private_key`` and ``client_certificate``. The methods
+    are never called with another type.
+    """
     username_template: ClassVar[str]
     """The template for names of new users, unless the connection has its own. See ``templates``."""
     longest_name: ClassVar[int] = 0
-    """How many bytes of a name the database keeps, if it ignores the others without an error."""
+    """The length in bytes to which the database silently truncates usernames, or 0 if it does not."""
     creation_statements: ClassVar[tuple[str, ...]] = ()
-    """What creates a user if the role has no statements. Empty: the role needs some."""
+    """The default creation statements. If there are none, the role must provide its own."""
     names_users: ClassVar[bool] = False
-    """Whether something else chooses the names of new users. Then ``create_for`` creates them, not ``create``."""
+    """Whether the plugin chooses the names of new users. If so, ``create_with_generated_name`` replaces ``create``."""
 
     warnings: Sequence[str] = ()
-    """What to tell somebody who writes these settings. ``__init__`` and ``verify`` find out."""
+    """Warnings for the client that writes these settings. They are set by ``__init__`` and ``verify``."""
     problem: str = ""
-    """Why nobody can write these settings: something in them would protect the connection, and cannot be obeyed.
-    Stored connections still work."""
+    """An error that rejects a write of these settings because a security option in them cannot be enforced. Connections
+    that are already stored keep working.
+    """
     version: str = ""
-    """The version of the registered program, if one manages the database."""
+    """The version of the external plugin, or empty for a built-in one."""
     stored: Mapping[str, Any] | None = None
-    """What to store instead of the given settings. ``check`` and ``verify`` find out."""
+    """Settings to store instead of those in the request, if any. They are set by ``check`` and ``verify``."""
 
     @abstractmethod
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
@@ -92,15 +98,17 @@ class DatabaseServer(ABC):
 
     @abstractmethod
     async def verify(self) -> None:
-        """Check that the server accepts the root user."""
+        """Verify the connection by logging in as the root user."""
 
     async def check(self) -> None:  # noqa: B027
-        """Check what ``__init__`` cannot, without connecting. This is called for settings that nobody wants to have
-        verified."""
+        """Run the checks that ``__init__`` cannot, without connecting.
+
+        This is called instead of ``verify`` if ``verify_connection`` is false.
+        """
 
     @abstractmethod
     async def exists(self, username: str) -> bool:
-        """Return whether there is such a user. Raises Refused if the root user may not look."""
+        """Return whether the user exists. Raises Refused if the root user lacks the permission to check."""
 
     @abstractmethod
     async def accepts(self, username: str, secret: str) -> bool:
@@ -113,8 +121,10 @@ class DatabaseServer(ABC):
     async def create_for(
         self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float
     ) -> str:
-        """Like ``create``, if ``names_users`` is set. Returns the name, which can contain that of the client and of the
-        role."""
+        """Create a user with a name that the plugin chooses, and return that name.
+
+        This replaces ``create`` if ``generates_usernames`` is set. The name may include ``display_name`` and ``role``.
+        """
         raise NotImplementedError
 
     @abstractmethod
@@ -127,8 +137,9 @@ class DatabaseServer(ABC):
 
     @abstractmethod
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
-        """Change the password or public key of a user. If it is the root user, this object uses the new password from
-        then on."""
+        """Set the password or public key of a user. For the root user, this instance then logs in with the new
+        password.
+        """
 
     @abstractmethod
     async def close(self) -> None:
@@ -137,13 +148,16 @@ class DatabaseServer(ABC):
 
 @cache
 def _plugin(name: str) -> type[DatabaseServer]:
-    for point in entry_points(group="caveau.databases", name=name):
-        found: type[DatabaseServer] = point.load()
-        return found
+    """Load the built-in plugin class ``name`` from its entry point. Raises InvalidRequest if there is none."""
+    for entry_point in entry_points(group="caveau.databases", name=name):
+        plugin_class: type[DatabaseServer] = entry_point.load()
+        return plugin_class
     raise InvalidRequest(f"plugin not found in the catalog: {name[:64]}")
 
 
 def open_server(plugin: str, details: Mapping[str, Any], files: ServerFiles) -> DatabaseServer:
-    """Return the server with these settings, which can name ``files``. This reads them, so do not call it on the event
-    loop. Raises InvalidRequest."""
+    """Create an instance of a built-in plugin. Raises InvalidRequest if the name or the settings are invalid.
+
+    The settings can refer to ``files``, which this reads, so do not call it on the event loop.
+    """
     return _plugin(plugin)(details, files)

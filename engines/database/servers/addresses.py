@@ -1,4 +1,4 @@
-"""Checks of the settings that most plugins have: where the database is, and who the root user is."""
+"""Validation of the address and root user settings that most plugins have."""
 
 from __future__ import annotations
 
@@ -8,21 +8,23 @@ from ....framework import Params
 from ....framework.errors import InvalidRequest
 
 
-def check_address(given: Params, *required: str) -> None:
-    """Raise InvalidRequest if one of the ``required`` settings is empty, or the port cannot exist."""
+def check_address(settings: Params, *required: str) -> None:
+    """Raise InvalidRequest if one of the ``required`` settings is empty, or the port is out of range."""
     for name in required:
-        if not getattr(given, name):
+        if not getattr(settings, name):
             raise InvalidRequest(f"{name} cannot be empty")
-    if not 0 < getattr(given, "port", 1) < 65536:
+    if not 0 < getattr(settings, "port", 1) < 65536:
         raise InvalidRequest("port must be between 1 and 65535")
 
 
 def host_and_port(text: str, port: int) -> tuple[str, int]:
-    """Return the host and the port of ``HOST`` or ``HOST:PORT``. ``port``: if there is none. Raises InvalidRequest."""
-    found = re.fullmatch(r"(?:\[(?P<six>[^]]+)\]|(?P<host>[^:]+))(?::(?P<port>\d{1,5}))?", text)
-    if found is None:
+    """Parse ``HOST`` or ``HOST:PORT``, with ``port`` as the default. Raises InvalidRequest if the port is out of
+    range.
+    """
+    match = re.fullmatch(r"(?:\[(?P<six>[^]]+)\]|(?P<host>[^:]+))(?::(?P<port>\d{1,5}))?", text)
+    if match is None:
         return text, port  # an IPv6 address
-    own = int(found["port"] or port)
-    if not 0 < own < 65536:
+    parsed_port = int(match["port"] or port)
+    if not 0 < parsed_port < 65536:
         raise InvalidRequest("ports must be between 1 and 65535")
-    return found["six"] or found["host"], own
+    return match["six"] or match["host"], parsed_port

@@ -1,4 +1,4 @@
-"""The base class for databases whose driver blocks. Its calls run in threads, and each has its own connection."""
+"""The base class for databases with a blocking driver. Each call runs in a thread, on its own connection."""
 
 from __future__ import annotations
 
@@ -16,31 +16,33 @@ from .root_user import RootSettings, RootUser, change_password
 _log = logging.getLogger(__name__)
 
 _Result = TypeVar("_Result")
-_CONNECTIONS, _MOST_CONNECTIONS = 4, 100  # the first if no number is set
+_CONNECTIONS, _MOST_CONNECTIONS = 4, 100  # The default applies if max_open_connections is not set.
 
 
 class BlockingServer(DatabaseServer):
-    """``__init__`` of a subclass calls ``prepare``."""
+    """Base class of plugins with a blocking driver. The ``__init__`` of a subclass must call ``prepare``."""
 
     failures: ClassVar[tuple[type[Exception], ...]]
-    """The errors of the driver."""
+    """The exception types that the driver raises."""
     set_password: tuple[str, ...]
     """The default statements that change a password."""
 
-    def prepare(self, given: RootSettings, user: str, password: str) -> None:
-        """``user`` and ``password``: as in ``connection_url``, where they can be placeholders. Raises
-        InvalidRequest."""
-        filled = {"{{username}}": given.username, "{{password}}": given.password}
-        self.root = RootUser(filled.get(user, user), filled.get(password, password))
+    def prepare(self, settings: RootSettings, user: str, password: str) -> None:
+        """Set up the root user and the thread pool. Raises InvalidRequest if the username is empty.
+
+        ``user`` and ``password`` come from ``connection_url``, so they can be placeholders.
+        """
+        placeholders = {"{{username}}": settings.username, "{{password}}": settings.password}
+        self.root = RootUser(placeholders.get(user, user), placeholders.get(password, password))
         if not self.root.name:
             raise InvalidRequest("username cannot be empty")
-        size = given.max_open_connections if given.max_open_connections > 0 else _CONNECTIONS
-        # Its own threads: the server needs the shared ones while a database does not answer.
+        size = settings.max_open_connections if settings.max_open_connections > 0 else _CONNECTIONS
+        # A dedicated pool, so that an unresponsive database cannot exhaust the server's shared threads.
         self.threads = ThreadPoolExecutor(min(size, _MOST_CONNECTIONS), "database")
 
     @abstractmethod
     async def log_in(self, username: str, password: str) -> None:
-        """Log in and do nothing. Raises the errors of the driver."""
+        """Test the credentials by logging in. Raises the driver's exceptions."""
 
     @abstractmethod
     async def fill(
@@ -54,23 +56,26 @@ class BlockingServer(DatabaseServer):
 
     @abstractmethod
     def login_refused(self, error: Exception) -> bool:
-        """Return whether the database has refused a login."""
+        """Return whether ``error`` means that the database rejected the login."""
 
     @abstractmethod
     def refused(self, error: Exception) -> bool:
-        """Return whether the database has certainly refused a statement, see ``Refused``."""
+        """Return whether ``error`` means that the database definitely rejected a statement (see ``Refused``)."""
 
     @abstractmethod
     def explain(self, error: Exception, secret: str = "") -> str:
-        """Return the message for an error, without ``secret``."""
+        """Return the message for a driver error, with ``secret`` redacted."""
 
-    async def as_root(self, work: Callable[[str, str], Awaitable[_Result]], secret: str = "") -> _Result:
-        """Call ``work`` with the name and password of the root user. ``secret`` is removed from messages."""
+    async def as_root(self, operation: Callable[[str, str], Awaitable[_Result]], secret: str = "") -> _Result:
+        """Call ``operation`` with the root user's name and password, and return its result.
+
+        Driver errors are converted to Refused or DatabaseFailed, with ``secret`` redacted from the message.
+        """
         try:
-            return await self.root.run(work, self.login_refused)
+            return await self.root.run(operation, self.login_refused)
         except self.failures as error:
-            kind = Refused if self.refused(error) else DatabaseFailed
-            raise kind(self.explain(error, secret)) from None
+            error_type = Refused if self.refused(error) else DatabaseFailed
+            raise error_type(self.explain(error, secret)) from None
 
     async def accepts(self, username: str, secret: str) -> bool:
         try:
@@ -85,8 +90,10 @@ class BlockingServer(DatabaseServer):
         await self.fill(statements, username, credential, expiration)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
-        """By default there is nothing to extend, since users do not expire. Vault never runs ``statements``, so wrong
-        ones are no reason to refuse a renewal."""
+        """Run the renew statements, if there are any. By default users do not expire, so there is nothing to extend.
+
+        Vault never runs these statements, so a rejected one is only logged and does not fail the renewal.
+        """
         try:
             if statements:
                 await self.fill(statements, username, expiration=expiration)

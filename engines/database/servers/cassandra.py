@@ -47,7 +47,7 @@ _THREADS = 4
 _ANSWER_SECONDS = 20
 
 _WEAK = {"", "ANY", "ONE", "LOCAL_ONE"}
-"""Consistency levels at which a replica that is not up to date can deny that there is a user."""
+"""Consistency levels at which a stale replica can report that an existing user does not exist."""
 _SET_PASSWORD = ("ALTER USER '{{username}}' WITH PASSWORD '{{password}}'",)
 _DROP = ("DROP USER '{{username}}'",)
 
@@ -67,7 +67,7 @@ class Settings(BundleSettings):
 
 
 class Cassandra(DatabaseServer):
-    """Users of a Cassandra cluster. The driver blocks, so it runs in threads."""
+    """Manages the users of a Cassandra cluster. The driver blocks, so it runs in threads."""
 
     settings = Settings
     username_template = (
@@ -77,42 +77,42 @@ class Cassandra(DatabaseServer):
     creation_statements = ("CREATE USER '{{username}}' WITH PASSWORD '{{password}}' NOSUPERUSER",)
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        check_address(given, "hosts", "username", "password")
-        level = given.consistency.upper()
+        settings, _ = Settings.load(details, {})
+        check_address(settings, "hosts", "username", "password")
+        level = settings.consistency.upper()
         if level and level not in ConsistencyLevel.name_to_value:
             raise InvalidRequest(f"consistency: unknown level {level[:64]!r}")
-        self._root = given.username, given.password
-        self.warnings = bundle_warnings(given)
-        self._name = f"Cassandra at {','.join(given.hosts)}"
-        self._checked = not given.skip_verification
+        self._root = settings.username, settings.password
+        self.warnings = bundle_warnings(settings)
+        self._name = f"Cassandra at {','.join(settings.hosts)}"
+        self._checked = not settings.skip_verification
         self._options: dict[str, Any] = {
-            "contact_points": [host_and_port(host, given.port) for host in given.hosts], "port": given.port,
-            "ssl_context": bundle_context(given),
-            "connect_timeout": given.connect_timeout, "control_connection_timeout": given.connect_timeout,
+            "contact_points": [host_and_port(host, settings.port) for host in settings.hosts], "port": settings.port,
+            "ssl_context": bundle_context(settings),
+            "connect_timeout": settings.connect_timeout, "control_connection_timeout": settings.connect_timeout,
             "monitor_reporting_enabled": False, "schema_metadata_enabled": False, "token_metadata_enabled": False,
         }  # fmt: skip
-        if given.tls_server_name:
-            self._options["ssl_options"] = {"server_hostname": given.tls_server_name}
-        if given.protocol_version:
-            self._options["protocol_version"] = given.protocol_version
-        if given.socket_keep_alive:
+        if settings.tls_server_name:
+            self._options["ssl_options"] = {"server_hostname": settings.tls_server_name}
+        if settings.protocol_version:
+            self._options["protocol_version"] = settings.protocol_version
+        if settings.socket_keep_alive:
             self._options["sockopts"] = [
                 (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
-                (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, given.socket_keep_alive),
+                (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, settings.socket_keep_alive),
             ]
-        center = given.local_datacenter
-        self._policy = partial(DCAwareRoundRobinPolicy, center) if center else RoundRobinPolicy
+        datacenter = settings.local_datacenter
+        self._policy = partial(DCAwareRoundRobinPolicy, datacenter) if datacenter else RoundRobinPolicy
         self._level = ConsistencyLevel.name_to_value.get(level, ConsistencyLevel.LOCAL_ONE)
         self._level_of_users = ConsistencyLevel.QUORUM if level in _WEAK else self._level
-        # Its own threads: the server needs the shared ones while a database does not answer.
+        # A dedicated pool, so that an unresponsive database cannot exhaust the server's shared threads.
         self._threads = ThreadPoolExecutor(_THREADS, "cassandra")
         self._lock = threading.Lock()
         self._session: Any = None
-        self._uses: Counter[Any] = Counter()  # how many requests use a session
+        self._uses: Counter[Any] = Counter()  # The reference count of each session.
 
     async def verify(self) -> None:
-        with suppress(Refused):  # the root user can log in, and does not need to read this table
+        with suppress(Refused):  # The login has worked, and the root user does not need to read this table.
             await self._run(["SELECT role FROM system_auth.roles LIMIT 1"] if self._checked else [])
 
     async def exists(self, username: str) -> bool:
@@ -121,11 +121,14 @@ class Cassandra(DatabaseServer):
         query = f"SELECT role FROM system_auth.roles WHERE role = {name}"  # noqa: S608
         try:
             return bool(await self._run([SimpleStatement(query, consistency_level=self._level_of_users)]))
-        except Refused:  # with the rights that the documentation of Vault names
+        except Refused:  # The permissions that Vault's documentation lists do not allow this query.
             return await self._is_known(name)
 
     async def _is_known(self, name: str) -> bool:
-        """Whether there is a user. This needs no rights: Cassandra first looks for the user, and then refuses."""
+        """Return whether the user with the quoted ``name`` exists, without needing any permissions.
+
+        This works because Cassandra looks up the user before it checks authorization.
+        """
         try:
             await self._call(lambda: self._work([f"LIST ROLES OF {name}"]))
         except Unauthorized:
@@ -140,7 +143,7 @@ class Cassandra(DatabaseServer):
         try:
             await self._call(lambda: self._open(username, secret).cluster.shutdown())
         except NoHostAvailable as error:
-            if any(isinstance(each, AuthenticationFailed) for each in error.errors.values()):
+            if any(isinstance(host_error, AuthenticationFailed) for host_error in error.errors.values()):
                 return False
             raise DatabaseFailed(self._explain(error)) from None
         except _FAILURES as error:
@@ -156,7 +159,7 @@ class Cassandra(DatabaseServer):
     async def drop(self, statements: Sequence[str], username: str) -> None:
         try:
             await self._fill(statements or _DROP, username)
-        except Refused:  # Cassandra asks only one replica whether there is such a user
+        except Refused:  # Cassandra checks only one replica for the user's existence.
             if await self.exists(username):
                 raise
 
@@ -164,7 +167,8 @@ class Cassandra(DatabaseServer):
         change = partial(self._fill, statements or _SET_PASSWORD, username)
         if statements:
             await change_password(self, self._root, username, credential, change)
-        else:  # this changes the right user, but some replicas may learn the new password later
+        # The default statement needs no test login, which could fail because some replicas get the password later.
+        else:
             await change(credential)
         if username == self._root[0]:
             self._root = username, credential.password
@@ -174,23 +178,28 @@ class Cassandra(DatabaseServer):
         await self._call(self._close)
 
     async def _fill(self, statements: Sequence[str], username: str, credential: Credential = NO_CREDENTIAL) -> None:
+        """Split the statements, fill in their placeholders, and run them as the root user."""
         _check_name(username)
         values = placeholders(username, credential)
-        single = [each for statement in decoded(statements) for each in split(statement, CQL)]
-        await self._run([fill(statement, values, CQL) for statement in single], credential.password)
+        single_statements = [part for statement in decoded(statements) for part in split(statement, CQL)]
+        await self._run([fill(statement, values, CQL) for statement in single_statements], credential.password)
 
     async def _run(self, statements: Sequence[str | SimpleStatement], secret: str = "") -> Sequence[Any]:
-        """Run statements as the root user, and return the rows of the last one. ``secret`` is removed from messages."""
+        """Run statements as the root user, and return the rows of the last one. ``secret`` is redacted from errors."""
         try:
             return await self._call(lambda: self._work(statements))
         except _FAILURES as error:
-            kind = Refused if isinstance(error, _REFUSALS) else DatabaseFailed
-            raise kind(hidden(self._explain(error), secret)) from None
+            error_type = Refused if isinstance(error, _REFUSALS) else DatabaseFailed
+            raise error_type(hidden(self._explain(error), secret)) from None
 
-    async def _call(self, work: Callable[[], _Result]) -> _Result:
-        return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+    async def _call(self, function: Callable[[], _Result]) -> _Result:
+        """Run a blocking function in the plugin's thread pool, and return its result."""
+        return await asyncio.get_running_loop().run_in_executor(self._threads, function)
 
     def _work(self, statements: Sequence[str | SimpleStatement]) -> Sequence[Any]:
+        """Execute statements on the shared root session, opening it if needed, and return the last one's rows.
+        Blocks.
+        """
         with self._lock:
             if self._session is None:
                 self._session = self._open(*self._root)
@@ -205,7 +214,7 @@ class Cassandra(DatabaseServer):
         return rows
 
     def _open(self, username: str, password: str) -> Any:
-        """Return a session, which has threads of its own until its cluster is shut down."""
+        """Log in and return a new session. Its driver threads run until its cluster is shut down."""
         profile = ExecutionProfile(self._policy(), consistency_level=self._level, request_timeout=_ANSWER_SECONDS)
         cluster = Cluster(
             auth_provider=PlainTextAuthProvider(username, password), execution_profiles={EXEC_PROFILE_DEFAULT: profile},
@@ -218,6 +227,7 @@ class Cassandra(DatabaseServer):
             raise
 
     def _close(self) -> None:
+        """Detach the shared session, so that it is shut down once no request uses it."""
         with self._lock:
             session, self._session = self._session, None
             if session is None:
@@ -226,7 +236,7 @@ class Cassandra(DatabaseServer):
         self._release(session)
 
     def _release(self, session: Any) -> None:
-        """Stop using a session. If it was closed, its last user ends it."""
+        """Release a reference to a session, and shut the session down if it is detached and no longer in use."""
         with self._lock:
             self._uses[session] -= 1
             unused = session is not self._session and not self._uses[session]
@@ -236,12 +246,14 @@ class Cassandra(DatabaseServer):
             session.cluster.shutdown()
 
     def _explain(self, error: Exception) -> str:
+        """Return a one-line message for a driver error, without any quoted statement text."""
         if isinstance(error, NoHostAvailable) and error.errors:
             error = next(iter(error.errors.values()))
-        text = str(error).partition(" (...")[0]  # then parts of the statement follow, which may contain a password
+        text = str(error).partition(" (...")[0]  # What follows quotes the statement, which may contain a password.
         return f"{self._name}: {text.partition(chr(10))[0] or type(error).__name__}"
 
 
 def _check_name(username: str) -> None:
+    """Raise InvalidRequest if the username contains a single quote."""
     if "'" in username:  # Cassandra 5.0 creates such users, but can neither use nor remove them
         raise InvalidRequest("names of users cannot contain a '")

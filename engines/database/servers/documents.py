@@ -12,12 +12,14 @@ from ....framework.jsontext import loads
 
 
 def document(statements: Sequence[str], example: str) -> dict[str, Any]:
-    """Return the only statement, a JSON object that may be encoded in base64. ``example`` is for the message. Raises
-    InvalidRequest."""
-    found = None
+    """Parse the single statement in ``statements`` as a JSON object, which may be base64-encoded.
+
+    Raises InvalidRequest, with ``example`` in the message, unless there is exactly one and it is an object.
+    """
+    parsed = None
     if len(statements) == 1:
         with contextlib.suppress(ValueError):
-            found = loads(bare(decode_text(bare(statements[0]))).encode())
-    if not isinstance(found, dict):
+            parsed = loads(bare(decode_text(bare(statements[0]))).encode())
+    if not isinstance(parsed, dict):
         raise InvalidRequest(f"the statement must be one JSON object, such as {example}")
-    return found
+    return parsed

@@ -43,7 +43,7 @@ class Settings(Params):
 
 @dataclass(frozen=True, slots=True)
 class Paths:
-    """The security API of a product. ``assigned``: the field of a user that has the names of its roles."""
+    """The security API paths of one product. ``roles_field`` is the field of a user that lists its roles."""
 
     users: str
     roles: str
@@ -60,8 +60,11 @@ _OPENSEARCH = Paths(
 
 
 class Conflicts(Retries):
-    """OpenSearch keeps all users in one document, and refuses a change if another one was quicker. It then expects the
-    same request again. Older versions report this as an internal error."""
+    """A retry policy that also retries OpenSearch version conflicts.
+
+    OpenSearch stores all users in one document and rejects a concurrent change, expecting the client to retry. Older
+    versions report the conflict as an internal error.
+    """
 
     first = 0.05
 
@@ -74,7 +77,10 @@ class Conflicts(Retries):
 
 
 class Elasticsearch(DatabaseServer):
-    """Users of Elasticsearch or OpenSearch. If a role defines rights, each user gets a role with its own name."""
+    """Manages the users of Elasticsearch or OpenSearch.
+
+    If the creation statement contains a role definition, each user gets a role with the same name as the user.
+    """
 
     settings = Settings
     username_template = (
@@ -83,21 +89,21 @@ class Elasticsearch(DatabaseServer):
     )
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        check_address(given, "url", "username", "password")
-        self._root = RootUser(given.username, given.password)
-        self._old = given.use_old_xpack
+        settings, _ = Settings.load(details, {})
+        check_address(settings, "url", "username", "password")
+        self._root = RootUser(settings.username, settings.password)
+        self._old = settings.use_old_xpack
         self._known: Paths | None = None
         try:
-            parts = urlsplit(given.url)
+            parts = urlsplit(settings.url)
             host, port = parts.hostname or "", parts.port or {"http": 80, "https": 443}[parts.scheme]
         except (KeyError, ValueError):
             host, port = "", 0
         if not host or parts.username is not None:
             raise InvalidRequest("url must have the form https://HOST:9200")
-        tls = _tls(given, files) if parts.scheme == "https" else None
+        tls = _tls(settings, files) if parts.scheme == "https" else None
         self._api = HttpApi(
-            "Elasticsearch", tls, host, port, parts.path.rstrip("/"), server_name=given.tls_server_name,
+            "Elasticsearch", tls, host, port, parts.path.rstrip("/"), server_name=settings.tls_server_name,
             retries=Conflicts,
         )  # fmt: skip
         self._opensearch_change = asyncio.Lock()
@@ -106,21 +112,21 @@ class Elasticsearch(DatabaseServer):
         await self.exists(self._root.name)
 
     async def exists(self, username: str) -> bool:
-        """Return whether there is a user or a role of this name, as both would be removed later."""
+        """Return whether a user or a role with this name exists, because revocation would delete both."""
         if username in (".", ".."):
             raise InvalidRequest("the name of a user cannot be . or .., because it is a part of a path")
         paths = await self._paths()
-        found = [await self._run("GET", path + quote(username, safe="")) for path in (paths.users, paths.roles)]
-        return any(found)
+        results = [await self._run("GET", path + quote(username, safe="")) for path in (paths.users, paths.roles)]
+        return any(results)
 
     async def accepts(self, username: str, secret: str) -> bool:
-        if username == self._root.name:  # ``_paths`` would ask with its old password
+        if username == self._root.name:  # Product detection would log in with the root user's old password.
             return await self._api.accepts((username, secret), "GET", "/")
         return await self._api.accepts((username, secret), "GET", (await self._paths()).me)
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        wanted, paths = document(statements, _EXAMPLE), await self._paths()
-        definition, roles = wanted.get("elasticsearch_role_definition"), wanted.get("elasticsearch_roles")
+        statement, paths = document(statements, _EXAMPLE), await self._paths()
+        definition, roles = statement.get("elasticsearch_role_definition"), statement.get("elasticsearch_roles")
         if not (definition or roles):
             raise InvalidRequest("creation_statements need elasticsearch_role_definition or elasticsearch_roles")
         name = quote(username, safe="")
@@ -146,61 +152,66 @@ class Elasticsearch(DatabaseServer):
         async with self._turn(paths), self._root.changing(username, password):
             if paths is _OPENSEARCH:
                 change = [{"op": "add", "path": "/password", "value": password}]
-                done = await self._run("PATCH", path, change, password)
+                user_exists = await self._run("PATCH", path, change, password)
             else:
-                done = await self._run("POST", f"{path}/_password", {"password": password}, password)
-            if not done:
+                user_exists = await self._run("POST", f"{path}/_password", {"password": password}, password)
+            if not user_exists:
                 raise Refused(f"{self._api.name}: there is no user {username[:64]!r}")
 
     async def close(self) -> None:
         await self._api.close()
 
     def _turn(self, paths: Paths) -> AbstractAsyncContextManager[object]:
-        """Hold this for a whole change of a user. OpenSearch keeps all users in one document, so that changes at the
-        same time would get into each other's way."""
+        """Return the lock to hold while changing a user, or a no-op context manager for Elasticsearch.
+
+        OpenSearch stores all users in one document, so concurrent changes would conflict.
+        """
         return self._opensearch_change if paths is _OPENSEARCH else nullcontext()
 
     async def _paths(self) -> Paths:
-        """Return the paths of the product that answers."""
+        """Return the security API paths for the server, detecting Elasticsearch or OpenSearch on first use."""
         if self._old:
             return _OLD
         if self._known is None:
-            status, answer = await self._ask("GET", "/")
-            if status not in (_OK, _FORBIDDEN):  # Elasticsearch does not tell everybody who may manage users
-                raise self._failed(status, answer)
-            version = answer.get("version")
+            status, response = await self._ask("GET", "/")
+            if status not in (_OK, _FORBIDDEN):  # Elasticsearch may deny this request to a user who can manage users.
+                raise self._failed(status, response)
+            version = response.get("version")
             opensearch = isinstance(version, dict) and version.get("distribution") == "opensearch"
             self._known = _OPENSEARCH if opensearch else _ELASTICSEARCH
         return self._known
 
     async def _run(self, method: str, path: str, body: Any = None, secret: str = "") -> bool:
-        """Send a request as the root user. Return False if there is no such user or role. ``secret`` is removed from
-        messages."""
+        """Send a JSON request as the root user, and return False on 404 (no such user or role), or True on success.
+
+        Other errors raise DatabaseFailed, with ``secret`` redacted from the message.
+        """
         raw = None if body is None else orjson.dumps(body)
-        status, answer = await self._ask(method, path, raw, "application/json")
+        status, response = await self._ask(method, path, raw, "application/json")
         if status == _NOT_FOUND:
             return False
         if status >= 300:
-            raise self._failed(status, answer, secret)
+            raise self._failed(status, response, secret)
         return True
 
     async def _ask(self, *request: Any) -> tuple[int, Mapping[str, Any]]:
-        """Send a request as the root user."""
+        """Send a request as the root user, and return the status and JSON body of the response."""
         return await self._root.run(lambda *user: self._api.ask(user, *request), login_refused)
 
-    def _failed(self, status: int, answer: Mapping[str, Any], secret: str = "") -> DatabaseFailed:
-        error = answer.get("error")
+    def _failed(self, status: int, response: Mapping[str, Any], secret: str = "") -> DatabaseFailed:
+        """Return the exception for an error response, with ``secret`` redacted from its message."""
+        error = response.get("error")
         reason = error.get("reason") if isinstance(error, dict) else error
-        text = str(reason or answer.get("reason") or answer.get("message") or "")
-        return self._api.failed(status, answer, f"status {status}{text and f': {hidden(text, secret)}'}")
+        text = str(reason or response.get("reason") or response.get("message") or "")
+        return self._api.failed(status, response, f"status {status}{text and f': {hidden(text, secret)}'}")
 
 
 def _tls(given: Settings, files: ServerFiles) -> SSLContext:
-    """Return the context with the given certificates. Raises InvalidRequest."""
-    settings = "ca_cert, ca_path, client_cert or client_key"
+    """Return a TLS context with the certificates in the settings. Raises InvalidRequest if they cannot be loaded."""
+    setting_names = "ca_cert, ca_path, client_cert or client_key"
     try:
-        trusted = "\n".join(files.certificates(each) for each in (given.ca_cert, given.ca_path) if each)
-        client = "\n".join(files.text(each) for each in (given.client_cert, given.client_key) if each)
-        return tls_context(trusted, settings, insecure=given.insecure, client=client)
+        trusted = "\n".join(files.certificates(source) for source in (given.ca_cert, given.ca_path) if source)
+        client = "\n".join(files.text(source) for source in (given.client_cert, given.client_key) if source)
+        return tls_context(trusted, setting_names, insecure=given.insecure, client=client)
     except (OSError, ValueError, InvalidRequest) as error:
-        raise unusable(settings, error) from None
+        raise unusable(setting_names, error) from None

@@ -1,4 +1,4 @@
-"""Databases with an HTTP API."""
+"""An HTTP client for databases that are managed through an HTTP API."""
 
 from __future__ import annotations
 
@@ -14,21 +14,24 @@ from ....framework.retries import Retries
 from . import DatabaseFailed, Refused
 
 _OK, _ERRORS, _UNAUTHORIZED, _FORBIDDEN = 200, 400, 401, 403
-_REFUSALS = (_OK, 400, _FORBIDDEN, 404)  # with an error in the answer
+_REFUSALS = (_OK, 400, _FORBIDDEN, 404)  # Definite rejections, provided that the body contains an error.
 
 
 class WrongPassword(DatabaseFailed):
-    """The database does not know the user, or the password is wrong."""
+    """The database returned 401: the user does not exist, or the password is wrong."""
 
 
 def login_refused(error: Exception) -> bool:
-    """Return whether the database has refused a login."""
+    """Return whether ``error`` means that the database rejected the login."""
     return isinstance(error, WrongPassword)
 
 
 class HttpApi:
-    """Requests to a database, each as a user with a password. ``kind``: what the database is called in messages.
-    ``tls``: None means HTTP. ``retries``: when to repeat a request. Raises InvalidRequest."""
+    """An HTTP client for one database. Each request uses basic authentication.
+
+    ``kind`` is the product name for error messages. If ``tls`` is None, plain HTTP is used. ``retries`` is the retry
+    policy. Raises InvalidRequest if the host is invalid.
+    """
 
     def __init__(
         self, kind: str, tls: SSLContext | None, host: str, port: int, path: str = "", *, server_name: str = "",
@@ -47,8 +50,11 @@ class HttpApi:
     async def ask(
         self, user: tuple[str, str], method: str, path: str, body: bytes | None = None, content_type: str = ""
     ) -> tuple[int, Mapping[str, Any]]:
-        """Return the status and the JSON object of the answer. An error may have none: the object is then empty. Raises
-        WrongPassword and DatabaseFailed."""
+        """Send a request as ``user`` (username, password), and return the status and the JSON object of the response.
+
+        The object is empty if an error response has none. Raises WrongPassword on 401, and DatabaseFailed if the
+        request fails or a successful response is not a JSON object.
+        """
         headers = {"Authorization": "Basic " + base64.b64encode(":".join(user).encode()).decode()}
         if body is not None:
             headers["Content-Type"] = content_type
@@ -61,24 +67,28 @@ class HttpApi:
         if response.status == _UNAUTHORIZED:
             raise WrongPassword(f"{self.name}: status {response.status}: the user or the password is wrong")
         try:
-            answer = loads(response.body) if response.body else {}
+            payload = loads(response.body) if response.body else {}
         except ValueError:
-            answer = None
-        if not isinstance(answer, dict):
+            payload = None
+        if not isinstance(payload, dict):
             if response.status >= _ERRORS:
                 return response.status, {}
             raise DatabaseFailed(f"{self.name}: the answer has the status {response.status}, and is not a JSON object")
-        return response.status, answer
+        return response.status, payload
 
-    def failed(self, status: int, answer: Mapping[str, Any], text: str) -> DatabaseFailed:
-        """Return the exception for an answer that reports an error. Without JSON, it may come from a proxy that has
-        waited for the database in vain."""
-        kind = Refused if answer and status in _REFUSALS else DatabaseFailed
-        return kind(f"{self.name}: {text}")
+    def failed(self, status: int, payload: Mapping[str, Any], text: str) -> DatabaseFailed:
+        """Return the exception for an error response: Refused for a definite rejection, otherwise DatabaseFailed.
+
+        A response without JSON is never definite, because it may come from a proxy that timed out.
+        """
+        error_type = Refused if payload and status in _REFUSALS else DatabaseFailed
+        return error_type(f"{self.name}: {text}")
 
     async def accepts(self, *request: Any) -> bool:
-        """Return whether the database accepts the user and the password of a request. Raises DatabaseFailed if the
-        status does not tell, such as that of a proxy without a database."""
+        """Send a request (with the arguments of ``request``), and return whether its credentials were accepted.
+
+        Raises DatabaseFailed if the status is inconclusive, as when a proxy cannot reach the database.
+        """
         try:
             status, _ = await self.ask(*request)
         except WrongPassword:

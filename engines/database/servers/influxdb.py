@@ -22,7 +22,7 @@ _OK = 200
 _FORM = "application/x-www-form-urlencoded"
 _SET_PASSWORD = ("""SET PASSWORD FOR "{{username}}" = '{{password}}'""",)
 _DROP = ("""DROP USER "{{username}}" """,)
-_FIND = """SHOW GRANTS FOR "{{username}}" """  # SHOW USERS has no limit, so its answer can be of any size
+_FIND = """SHOW GRANTS FOR "{{username}}" """  # SHOW USERS has no limit, so its response can be of any size.
 _NO_USER = "user not found"
 
 
@@ -35,7 +35,7 @@ class Settings(BundleSettings):
 
 
 class InfluxDb(DatabaseServer):
-    """Users of an InfluxDB server."""
+    """Manages the users of an InfluxDB server."""
 
     settings = Settings
     username_template = (
@@ -45,17 +45,17 @@ class InfluxDb(DatabaseServer):
     creation_statements = ("""CREATE USER "{{username}}" WITH PASSWORD '{{password}}'""",)
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        check_address(given, "host", "username", "password")
-        self._root = RootUser(given.username, given.password)
-        self.warnings = bundle_warnings(given)
-        tls = bundle_context(given)
+        settings, _ = Settings.load(details, {})
+        check_address(settings, "host", "username", "password")
+        self._root = RootUser(settings.username, settings.password)
+        self.warnings = bundle_warnings(settings)
+        tls = bundle_context(settings)
         self._api = HttpApi(
-            "InfluxDB", tls, given.host, given.port, seconds=given.connect_timeout or DEFAULT_TIMEOUT_SECONDS
+            "InfluxDB", tls, settings.host, settings.port, seconds=settings.connect_timeout or DEFAULT_TIMEOUT_SECONDS
         )
 
     async def verify(self) -> None:
-        await self._run(fill(_FIND, {"username": self._root.name}, INFLUXQL))  # needs the rights of an admin
+        await self._run(fill(_FIND, {"username": self._root.name}, INFLUXQL))  # Needs admin privileges.
 
     async def exists(self, username: str) -> bool:
         return await self._run(fill(_FIND, {"username": username}, INFLUXQL))
@@ -83,22 +83,26 @@ class InfluxDb(DatabaseServer):
         await self._api.close()
 
     async def _fill(self, statements: Sequence[str], username: str, credential: Credential = NO_CREDENTIAL) -> None:
+        """Fill in the statements' placeholders and run them as the root user. Raises Refused if the user is missing."""
         values = placeholders(username, credential)
         for query in [fill(statement, values, INFLUXQL) for statement in decoded(statements)]:
             if not await self._run(query, credential.password):
                 raise Refused(f"{self._api.name}: {_NO_USER}")
 
     async def _run(self, query: str, secret: str = "") -> bool:
-        """Run a query as the root user. Return False if there is no such user. ``secret`` is removed from messages."""
-        status, answer = await self._root.run(lambda *user: self._api.ask(user, *_request(query)), login_refused)
-        errors = [str(each["error"]) for each in (answer, *(answer.get("results") or ())) if "error" in each]
+        """Run a query as the root user, and return False if the user that it names does not exist.
+
+        Other errors raise DatabaseFailed, with ``secret`` redacted from the message.
+        """
+        status, response = await self._root.run(lambda *user: self._api.ask(user, *_request(query)), login_refused)
+        errors = [str(result["error"]) for result in (response, *(response.get("results") or ())) if "error" in result]
         if errors == [_NO_USER]:
             return False
         if errors or status != _OK:
-            raise self._api.failed(status, answer, hidden(errors[0], secret) if errors else f"status {status}")
+            raise self._api.failed(status, response, hidden(errors[0], secret) if errors else f"status {status}")
         return True
 
 
 def _request(query: str) -> tuple[str, str, bytes, str]:
-    """Return the method, the path, the body and its type. The query is in the body, because the database logs URLs."""
+    """Return the method, path, body and content type for a query, which is sent in the body because URLs are logged."""
     return "POST", "/query", urlencode({"q": query}).encode(), _FORM

@@ -27,16 +27,18 @@ with extra("mongodb", "the database plugin for MongoDB"):
 
 _EXAMPLE = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
 _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-X509"}
-"""Others use accounts of a cloud, and look for them in the network."""
+"""The supported authentication mechanisms. The others use cloud credentials, which they look up over the network."""
 _SOCKET = re.compile(r"\.sock\]?(:\d+)?$", re.IGNORECASE)
 """Matches the hosts that the driver treats as Unix sockets, after it has removed the port and lowercased them."""
-_WRONG_PASSWORD = 18  # code of an error
+_WRONG_PASSWORD = 18  # A MongoDB error code.
 _REFUSALS = {2, 9, 11, 13, 14, 31, 59, 51003}
-"""Codes of errors about values, types, syntax, commands, rights, roles, and users that are missing or exist already."""
+"""Error codes for invalid values, types, syntax and commands, for missing permissions, roles and users, and for
+duplicate users.
+"""
 _NOT_PRIMARY = 10107
-_ELECTIONS = 3  # attempts; the driver waits for a new primary before each
+_ELECTIONS = 3  # The driver waits for a new primary before each attempt.
 _MAJORITY = {"w": "majority", "wtimeout": 10_000}
-"""The default of MongoDB's shell. Otherwise, a user who was removed could come back after a fail-over."""
+"""The default write concern of MongoDB's shell. With a weaker one, a dropped user could reappear after a failover."""
 _LIMITS = {"serverSelectionTimeoutMS": 5_000, "connectTimeoutMS": 5_000, "socketTimeoutMS": 20_000, "maxPoolSize": 4}
 
 
@@ -52,7 +54,7 @@ class Settings(Params):
 
 
 class MongoDb(DatabaseServer):
-    """Users of a MongoDB server or cluster. Each belongs to a database, which is ``admin`` by default."""
+    """Manages the users of a MongoDB server or cluster. Each belongs to a database, which is ``admin`` by default."""
 
     settings = Settings
     username_template = (
@@ -61,12 +63,12 @@ class MongoDb(DatabaseServer):
     )
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        if not given.connection_url:
+        settings, _ = Settings.load(details, {})
+        if not settings.connection_url:
             raise InvalidRequest("connection_url cannot be empty")
-        url = given.connection_url
+        url = settings.connection_url
         for name in ("username", "password"):
-            url = url.replace(f"{{{{{name}}}}}", quote(getattr(given, name), safe=""))
+            url = url.replace(f"{{{{{name}}}}}", quote(getattr(settings, name), safe=""))
         parts = urlsplit(url)
         user, _, self._hosts = parts.netloc.rpartition("@")
         if parts.scheme not in ("mongodb", "mongodb+srv") or not self._hosts:
@@ -78,17 +80,17 @@ class MongoDb(DatabaseServer):
             raise InvalidRequest(f"connection_url: authMechanism {mechanism[:64]!r} is not supported")
         self._database = unquote(parts.path.removeprefix("/")) or "admin"
         name, password = unquote(user.partition(":")[0]), unquote(user.partition(":")[2])
-        self._root = RootUser(name, password) if user else RootUser(given.username, given.password)
+        self._root = RootUser(name, password) if user else RootUser(settings.username, settings.password)
         self._root_database = query.get("authsource", self._database)
-        self._given, self._files = given, files
+        self._given, self._files = settings, files
         options = {}
         if self._root.name:
             options = {"username": self._root.name, "password": self._root.password}
-        elif given.tls_certificate_key:
+        elif settings.tls_certificate_key:
             options = {"authMechanism": "MONGODB-X509", "authSource": "$external"}
         else:
             self.warnings = ["connection_url has no user, so this works only as long as MongoDB has no access control"]
-        self._write_concern, ignored = _write_concern(given.write_concern)
+        self._write_concern, ignored = _write_concern(settings.write_concern)
         self.warnings = [*self.warnings, *(f"write_concern: {name[:64]!r} has no effect" for name in ignored)]
         self._clients = [self._open(**options)]
 
@@ -114,32 +116,32 @@ class MongoDb(DatabaseServer):
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        wanted = document(statements, _EXAMPLE)
-        roles = wanted.get("roles")
+        statement = document(statements, _EXAMPLE)
+        roles = statement.get("roles")
         if not roles or not isinstance(roles, list):
             raise InvalidRequest(f"creation_statements must contain roles, such as {_EXAMPLE}")
         roles = [role["role"] if isinstance(role, dict) and role.keys() == {"role"} else role for role in roles]
         command = {"createUser": username, "pwd": credential.password, "roles": roles, **self._write_concern}
-        await self._run(wanted.get("db") or "admin", command, credential.password)
+        await self._run(statement.get("db") or "admin", command, credential.password)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        wanted = document(statements, '{"db": "admin"}').get("db") or "admin" if statements else ""
-        databases = await self._visible(username, wanted or self._database)
-        for database in [name for name in databases if name == wanted or not wanted]:
+        target_database = document(statements, '{"db": "admin"}').get("db") or "admin" if statements else ""
+        databases = await self._visible(username, target_database or self._database)
+        for database in [name for name in databases if name == target_database or not target_database]:
             await self._run(database, {"dropUser": username, **self._write_concern})
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
-        root = username == self._root.name
-        database = self._root_database if root else await self._home(username)
+        is_root = username == self._root.name
+        database = self._root_database if is_root else await self._home(username)
         if not database:
             raise Refused(f"{self._name}: there is no user {username[:64]!r}")
         command = {"updateUser": username, "pwd": credential.password, **self._write_concern}
         async with self._root.changing(username, credential.password):
             await self._run(database, command, credential.password)
-            if root:  # requests that are in progress may still use the old client
+            if is_root:  # Requests in flight may still be using the old client.
                 options = {"username": username, "password": credential.password}
                 self._clients.append(await asyncio.to_thread(self._open, **options))
 
@@ -148,50 +150,60 @@ class MongoDb(DatabaseServer):
             await client.close()
 
     async def _databases(self, username: str) -> list[str]:
-        """Return the databases that have a user of this name. Raises Refused if the root user may not look in all."""
-        found = await self._run("admin", {"usersInfo": {"forAllDBs": True}, "filter": {"user": username}})
-        return [user["db"] for user in found["users"]]
+        """Return the databases that have a user with this name. Raises Refused if the root user may not search them
+        all.
+        """
+        result = await self._run("admin", {"usersInfo": {"forAllDBs": True}, "filter": {"user": username}})
+        return [user["db"] for user in result["users"]]
 
     async def _visible(self, username: str, database: str) -> list[str]:
-        """Like ``_databases``, but only look in one database if the root user may not look in all."""
+        """Return the databases that have this user, searching only ``database`` if the root user may not search all."""
         try:
             return await self._databases(username)
         except Refused:
-            found = await self._run(database, {"usersInfo": username})
-            return [user["db"] for user in found["users"]]
+            result = await self._run(database, {"usersInfo": username})
+            return [user["db"] for user in result["users"]]
 
     async def _home(self, username: str) -> str:
-        """Return the database of a user. If there are several, prefer that of the URL. Empty: there is no such user."""
+        """Return the database that a user belongs to, or an empty string if the user does not exist.
+
+        If there are several, the one in the connection URL is preferred.
+        """
         databases = await self._visible(username, self._database)
         return self._database if self._database in databases else next(iter(databases), "")
 
     async def _run(self, database: str, command: dict[str, Any], secret: str = "") -> Mapping[str, Any]:
-        """Run a command as the root user. ``secret`` is removed from messages."""
+        """Run a command as the root user and return its result, retrying if the node is not the primary.
+
+        ``secret`` is redacted from error messages.
+        """
 
         async def attempt(*_: str) -> Mapping[str, Any]:
-            for left in reversed(range(_ELECTIONS)):
+            for attempts_left in reversed(range(_ELECTIONS)):
                 try:
                     return await self._clients[-1][database].command(command)
                 except NotPrimaryError as error:
                     code = error.details.get("code") if isinstance(error.details, Mapping) else None
-                    if not left or code != _NOT_PRIMARY:  # others may have had an effect
+                    # After other errors, the command may have taken effect.
+                    if not attempts_left or code != _NOT_PRIMARY:
                         raise
             raise AssertionError
 
         try:
-            found = await self._root.run(attempt, _login_refused)
+            result = await self._root.run(attempt, _login_refused)
         except PyMongoError as error:
-            kind = Refused if isinstance(error, OperationFailure) and error.code in _REFUSALS else DatabaseFailed
-            raise kind(self._explain(error, secret)) from None
-        # A user who is lost in a fail-over gets a new lease, but one who was removed must not come back.
-        if (late := found.get("writeConcernError")) and "createUser" not in command:
-            text = late.get("errmsg", "too few members of the replica set have answered")
+            error_type = Refused if isinstance(error, OperationFailure) and error.code in _REFUSALS else DatabaseFailed
+            raise error_type(self._explain(error, secret)) from None
+        # A write concern error is tolerated only for creation: if a failover loses a new user, the client can request
+        # another, but a dropped user must not reappear.
+        if (concern_error := result.get("writeConcernError")) and "createUser" not in command:
+            text = concern_error.get("errmsg", "too few members of the replica set have answered")
             raise DatabaseFailed(f"{self._name}: {text}")
-        return found
+        return result
 
-    def _open(self, **given: Any) -> pymongo.AsyncMongoClient[dict[str, Any]]:
-        """Return a client, without connecting. This reads files, so do not call it on the event loop."""
-        options: dict[str, Any] = {**_LIMITS, "server_selector": self._permitted, **given}
+    def _open(self, **overrides: Any) -> pymongo.AsyncMongoClient[dict[str, Any]]:
+        """Create a client without connecting. This reads files, so do not call it on the event loop."""
+        options: dict[str, Any] = {**_LIMITS, "server_selector": self._permitted, **overrides}
         with contextlib.ExitStack() as stack:
             for option, text in (
                 ("tlsCAFile", self._given.tls_ca), ("tlsCertificateKeyFile", self._given.tls_certificate_key),
@@ -207,8 +219,11 @@ class MongoDb(DatabaseServer):
                 raise InvalidRequest(f"connection_url, tls_ca or tls_certificate_key: {error}") from None
 
     def _permitted(self, servers: list[ServerDescription]) -> list[ServerDescription]:
-        """Return the servers that may receive commands. The driver learns the members of a replica set from the
-        database, which could name a Unix socket that the URL may not name."""
+        """Return the servers that may receive commands, leaving out Unix sockets that the connection may not use.
+
+        The driver learns the members of a replica set from the database, which could name a socket that would not be
+        allowed in the URL.
+        """
         permitted = []
         for server in servers:
             with contextlib.suppress(PermissionError):
@@ -222,19 +237,22 @@ class MongoDb(DatabaseServer):
         return f"MongoDB at {self._hosts}"
 
     def _explain(self, error: Exception, secret: str = "") -> str:
+        """Return a short message for a driver error, with ``secret`` redacted."""
         text = str(error).partition(" (configured timeouts")[0].partition(", full error")[0]
         return f"{self._name}: {hidden(text, secret)}"
 
 
 def _options(url: str, files: ServerFiles) -> Mapping[str, str]:
-    """Return the options in a URL as the driver reads them, by their names in lower case. Raises InvalidRequest, also
-    if the URL names something on the server that the connection may not use."""
+    """Return the options in a URL as the driver parses them, with lowercase names.
+
+    Raises InvalidRequest if they are invalid, or if the URL names a file or socket that the connection may not use.
+    """
     address, _, text = url.partition("?")
     try:
-        found = split_options(text, validate=False) if text else {}
+        parsed = split_options(text, validate=False) if text else {}
     except PyMongoError as error:
         raise InvalidRequest(f"connection_url: {error}") from None
-    options = {name.lower(): str(value) for name, value in found.items()}
+    options = {name.lower(): str(value) for name, value in parsed.items()}
     hosts = address.partition("://")[2].partition("/")[0].split(",")
     sockets = [host for host in map(unquote_plus, hosts) if _SOCKET.search(host)]
     files.check_url(sockets, {name: path for name, path in options.items() if name.endswith("file")})  # as tlscafile
@@ -242,14 +260,16 @@ def _options(url: str, files: ServerFiles) -> Mapping[str, str]:
 
 
 def _login_refused(error: Exception) -> bool:
-    """Return whether the database has refused a login."""
+    """Return whether ``error`` means that the database rejected the login."""
     return isinstance(error, OperationFailure) and error.code == _WRONG_PASSWORD
 
 
 def _write_concern(text: str) -> tuple[dict[str, Any], list[str]]:
-    """Return the write concern for commands, from the form that Vault uses, and the settings without effect. Raises
-    InvalidRequest."""
-    given = {name.lower(): value for name, value in document([text], '{"wmode": "majority"}').items()} if text else {}
+    """Parse Vault's ``write_concern`` setting, and return the fields to add to commands and the names it ignores.
+
+    Raises InvalidRequest if it is not a JSON object.
+    """
+    fields = {name.lower(): value for name, value in document([text], '{"wmode": "majority"}').items()} if text else {}
     names = {"w": "w", "wmode": "w", "wtimeout": "wtimeout", "j": "j", "fsync": "fsync"}
-    wanted = {names[name]: value for name, value in given.items() if name in names and value}
-    return {"writeConcern": wanted or _MAJORITY}, sorted(given.keys() - names.keys())
+    write_concern = {names[name]: value for name, value in fields.items() if name in names and value}
+    return {"writeConcern": write_concern or _MAJORITY}, sorted(fields.keys() - names.keys())

@@ -34,15 +34,18 @@ _WITHOUT_EFFECT = {
     "connectionAttributes", "interpolateParams", "loc", "maxAllowedPacket", "multiStatements", "parseTime",
     "readTimeout", "rejectReadOnly", "timeTruncate", "timeout", "writeTimeout",
 }  # fmt: skip
-"""Parameters of the driver that Vault uses. All that it does not know are system variables of the session."""
+"""Parameters of the Go driver that Vault uses, which are ignored here. That driver treats any other parameter as a
+session variable.
+"""
 _TLS = {**dict.fromkeys(("1", "true"), "true"), **dict.fromkeys(("0", "false"), "false"),
         **{name: name for name in ("", "skip-verify", "preferred")}}  # fmt: skip
 _NO_TLS = pymysql.constants.CR.CR_SSL_CONNECTION_ERROR  # the server does not support it
 _REFUSALS = (pymysql.ProgrammingError, pymysql.DataError, pymysql.IntegrityError, pymysql.NotSupportedError)
 _REFUSED = {1044, 1109, 1142, 1143, 1227, 1370, 1396, 1524, 1644, 1819}
-"""Other refusals: missing rights, tables, users and plugins, the SIGNAL of a procedure, and passwords against the
-policy."""
-_DEADLOCK, _ATTEMPTS = 1213, 5  # also between the nodes of a Galera cluster
+"""Error codes that are also definite rejections: missing privileges, tables, users or plugins, a procedure's SIGNAL,
+and password policy violations.
+"""
+_DEADLOCK, _ATTEMPTS = 1213, 5  # Deadlocks also occur between the nodes of a Galera cluster.
 _LOGIN_REFUSED = {1044, 1045, 1698, 1862, 3118, 4151}  # wrong password, locked or expired
 _TEXT_MODE = "SET SESSION sql_mode = CONCAT_WS(',', @@sql_mode, 'NO_BACKSLASH_ESCAPES')"
 
@@ -59,10 +62,10 @@ class Settings(RootSettings):
 
 
 class MySql(BlockingServer):
-    """Users of a MySQL or MariaDB server."""
+    """Manages the users of a MySQL or MariaDB server."""
 
     settings = Settings
-    failures = (pymysql.Error, OSError, ValueError)  # ValueError: the host cannot be a name
+    failures = (pymysql.Error, OSError, ValueError)  # ValueError: the host name is invalid.
     set_password = ("ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'",)
     credential_types = frozenset({"password", "client_certificate"})
     username_template = (
@@ -71,18 +74,18 @@ class MySql(BlockingServer):
     )
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        if not given.connection_url:
+        settings, _ = Settings.load(details, {})
+        if not settings.connection_url:
             raise InvalidRequest("connection_url cannot be empty")
-        if given.auth_type:
-            raise InvalidRequest(f"auth_type {given.auth_type[:64]!r} is not supported")
-        found = _ADDRESS.fullmatch(given.connection_url)
-        if found is None:
+        if settings.auth_type:
+            raise InvalidRequest(f"auth_type {settings.auth_type[:64]!r} is not supported")
+        match = _ADDRESS.fullmatch(settings.connection_url)
+        if match is None:
             raise InvalidRequest("connection_url must have the form {{username}}:{{password}}@tcp(HOST:3306)/")
-        self.prepare(given, found["user"], found["password"] or "")
-        self._place, self._name = _place(found["network"], found["address"], files)
-        self._database, parameters = found["database"], dict(parse_qsl(found["query"] or ""))
-        self._tls, self._needs_tls = _tls(given, parameters.pop("tls", ""))
+        self.prepare(settings, match["user"], match["password"] or "")
+        self._place, self._name = _place(match["network"], match["address"], files)
+        self._database, parameters = match["database"], dict(parse_qsl(match["query"] or ""))
+        self._tls, self._needs_tls = _tls(settings, parameters.pop("tls", ""))
         self._variables = _variables(parameters)
 
     async def verify(self) -> None:
@@ -103,7 +106,7 @@ class MySql(BlockingServer):
     async def drop(self, statements: Sequence[str], username: str) -> None:
         try:
             accounts = await self._accounts(username)
-        except Refused:  # most users are for any host; if this one is not, the database refuses to remove it
+        except Refused:  # Assume the usual host '%'. If the user has another one, the database rejects the statement.
             accounts = [f"{quoted(username, chr(39))}@'%'"]
         if accounts and statements:
             await self.fill(statements, username)
@@ -111,14 +114,14 @@ class MySql(BlockingServer):
             await self._run([f"DROP USER {', '.join(accounts)}"])
 
     async def _accounts(self, username: str) -> list[str]:
-        """Return the accounts of a user, one for each host, quoted. Raises Refused if the root user may not look."""
+        """Return the quoted ``'user'@'host'`` accounts of a user. Raises Refused if the root user may not list them."""
         user = quoted(username, "'")
         try:
             hosts = await self._run([f"SELECT host FROM mysql.user WHERE user = {user}"])  # noqa: S608
-        except Refused as refused:  # MySQL, but not MariaDB, also shows it to those who may create users
+        except Refused as refused:  # MySQL, but not MariaDB, also lists them for anyone who may create users.
             try:
-                names = f"SELECT host FROM information_schema.user_attributes WHERE user = {user}"  # noqa: S608
-                hosts = await self._run([names])
+                query = f"SELECT host FROM information_schema.user_attributes WHERE user = {user}"  # noqa: S608
+                hosts = await self._run([query])
             except Refused:
                 raise refused from None
         return [f"{user}@{quoted(host, chr(39))}" for (host,) in hosts]
@@ -139,14 +142,16 @@ class MySql(BlockingServer):
         await self._run([fill(statement, values, MYSQL) for statement in decoded(statements)], credential.password)
 
     async def _run(self, statements: Sequence[str], secret: str = "") -> Sequence[Any]:
-        """Run statements as the root user, and return the rows of the last one. ``secret`` is removed from messages."""
+        """Run statements as the root user, and return the rows of the last one. ``secret`` is redacted from errors."""
         return await self.as_root(lambda user, password: self._call(user, password, self._database, statements), secret)
 
     async def _call(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
+        """Run statements as ``user`` in the thread pool, and return the rows of the last one."""
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self.threads, self._work, user, password, database, statements)
 
     def _work(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
+        """Execute statements on a new connection, and return the rows of the last one. Blocks."""
         rows: Sequence[Any] = ()
         connection = self._connect(user, password, database)
         with connection, connection.cursor() as cursor:
@@ -159,13 +164,15 @@ class MySql(BlockingServer):
                     while cursor.nextset():  # otherwise errors of later statements are not reported
                         rows = cursor.fetchall()
             except pymysql.Error as error:
-                if not self.refused(error):  # such as during a backup; the statement would take effect after it
+                # Kill the session: a statement that timed out, say during a backup, could otherwise take effect later.
+                if not self.refused(error):
                     with suppress(*self.failures), self._connect(user, password, "") as other:
                         other.query(f"KILL {connection.thread_id()}")
                 raise
         return rows
 
     def _connect(self, user: str, password: str, database: str) -> pymysql.Connection[Any]:
+        """Open a connection, falling back to plaintext if TLS is optional and the server does not support it."""
         connect = partial(
             pymysql.connect,
             **self._place, user=user, password=password.encode(),  # type str would become Latin-1
@@ -193,61 +200,68 @@ class MySql(BlockingServer):
 
 
 def _execute(cursor: pymysql.cursors.Cursor, statement: str) -> None:
-    """Execute a statement, and repeat it after a deadlock, as the message of the database then recommends."""
-    for left in reversed(range(_ATTEMPTS)):
+    """Execute a statement, and retry it after a deadlock."""
+    for attempts_left in reversed(range(_ATTEMPTS)):
         try:
             cursor.execute(statement)
             return
         except pymysql.OperationalError as error:
-            if not left or error.args[0] != _DEADLOCK:
+            if not attempts_left or error.args[0] != _DEADLOCK:
                 raise
 
 
 class LegacyMySql(MySql):
-    """A server whose names of users have at most 16 characters."""
+    """The plugin for old MySQL servers, whose usernames have at most 16 characters."""
 
     username_template = '{{printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16}}'
 
 
 def _place(network: str | None, address: str | None, files: ServerFiles) -> tuple[dict[str, Any], str]:
-    """Return where the database is, for the driver and for messages. Raises InvalidRequest."""
+    """Return the driver arguments for a TCP address or Unix socket, and its display name for error messages.
+
+    Raises InvalidRequest if the address is invalid or not allowed.
+    """
     if network == "unix":
         path = address or "/tmp/mysql.sock"  # noqa: S108 - MySQL's default
         files.check_url([path], {})
         return {"unix_socket": path}, path
-    found = _HOST.fullmatch(address or "127.0.0.1")
-    if found is None or not found["host"]:
+    match = _HOST.fullmatch(address or "127.0.0.1")
+    if match is None or not match["host"]:
         raise InvalidRequest("connection_url must have the form {{username}}:{{password}}@tcp(HOST:3306)/")
-    host, port = found["host"], int(found["port"] or 3306)
+    host, port = match["host"], int(match["port"] or 3306)
     if port > 65535:
         raise InvalidRequest("connection_url: the port must be at most 65535")
     return {"host": host, "port": port}, f"{host}:{port}"
 
 
 def _variables(parameters: Mapping[str, str]) -> str | None:
-    """Return the statement that sets system variables. Raises InvalidRequest."""
-    given = {name: value for name, value in parameters.items() if name not in _WITHOUT_EFFECT}
-    if strange := [name for name in given if not re.fullmatch(r"\w+", name)]:
-        raise InvalidRequest(f"connection_url: the parameter {strange[0][:64]!r} is not supported")
-    return "SET " + ", ".join(f"{name} = {value}" for name, value in given.items()) if given else None
+    """Return a SET statement for the session variables among the URL parameters, or None if there are none.
 
-
-def _tls(given: Settings, wanted: str) -> tuple[ssl.SSLContext | None, bool]:
-    """Return the context for TLS, and whether the server must support it. Raises InvalidRequest.
-
-    The context is created once, because that takes longer than all else that a connection needs.
+    Raises InvalidRequest if a variable name is invalid.
     """
-    if wanted.lower() not in _TLS:
+    variables = {name: value for name, value in parameters.items() if name not in _WITHOUT_EFFECT}
+    if invalid_names := [name for name in variables if not re.fullmatch(r"\w+", name)]:
+        raise InvalidRequest(f"connection_url: the parameter {invalid_names[0][:64]!r} is not supported")
+    return "SET " + ", ".join(f"{name} = {value}" for name, value in variables.items()) if variables else None
+
+
+def _tls(settings: Settings, mode: str) -> tuple[ssl.SSLContext | None, bool]:
+    """Return the TLS context (None if TLS is off) and whether TLS is required. ``mode`` is the URL's ``tls`` value.
+
+    The context is created once, because that is the slowest part of connecting. Raises InvalidRequest if the TLS
+    settings are invalid.
+    """
+    if mode.lower() not in _TLS:
         raise InvalidRequest("connection_url: tls must be true, false, preferred or skip-verify; or set tls_ca")
-    wanted = _TLS[wanted.lower()]
-    needed = bool(given.tls_ca or given.tls_certificate_key) or wanted in ("true", "skip-verify")
-    if not needed and wanted == "false":
+    mode = _TLS[mode.lower()]
+    required = bool(settings.tls_ca or settings.tls_certificate_key) or mode in ("true", "skip-verify")
+    if not required and mode == "false":
         return None, False
-    insecure = not needed or given.tls_skip_verify or wanted == "skip-verify"
-    context = tls_context(given.tls_ca, "tls_ca", insecure=insecure)
-    if given.tls_certificate_key:
-        show_certificate(context, given.tls_certificate_key, "tls_certificate_key")
-    if given.tls_server_name:  # the driver can only look for the host
+    insecure = not required or settings.tls_skip_verify or mode == "skip-verify"
+    context = tls_context(settings.tls_ca, "tls_ca", insecure=insecure)
+    if settings.tls_certificate_key:
+        show_certificate(context, settings.tls_certificate_key, "tls_certificate_key")
+    if settings.tls_server_name:  # The driver can only verify the certificate against the host.
         wrap = context.wrap_socket
-        setattr(context, "wrap_socket", lambda sock, **_: wrap(sock, server_hostname=given.tls_server_name))  # noqa: B010
-    return context, needed
+        setattr(context, "wrap_socket", lambda sock, **_: wrap(sock, server_hostname=settings.tls_server_name))  # noqa: B010
+    return context, required

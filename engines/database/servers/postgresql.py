@@ -49,7 +49,7 @@ _EXTEND = ("""ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'""",)
 _SET_PASSWORD = ("""ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'""",)
 _ADVICE = "check root_rotation_statements; PgBouncer needs auth_query to learn new passwords"
 _RESET = "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DISCARD TEMP"
-"""Undoes what statements have changed in the session, such as the current role."""
+"""Resets any session state that the statements have changed, such as the current role."""
 _EXISTS = "SELECT 1 FROM pg_roles WHERE rolname = '{{name}}'"
 _FIND = """
 SELECT json_build_object(
@@ -60,29 +60,30 @@ SELECT json_build_object(
     'inherits', (SELECT rolinherit FROM pg_roles WHERE rolname = current_user),
     'version', current_setting('server_version_num')::int
 ) FROM pg_roles WHERE rolname = '{{name}}'"""
-"""Finds a user, and the groups from which it has the rights of the root user. Their names are quoted. ``inherits``:
-whether the root user has the rights of its groups."""
+"""Finds a user, and returns the quoted names of its groups that are, or are members of, the root user. ``inherits`` is
+whether the root user inherits the privileges of its groups.
+"""
 _JOIN = """GRANT "{{name}}" TO CURRENT_USER"""
 _DROP = (
     """REASSIGN OWNED BY "{{name}}" TO CURRENT_USER""",
     """DROP OWNED BY "{{name}}" """,
     """DROP ROLE "{{name}}" """,
 )
-_INHERIT_BY_GROUP = 160000  # since this version, each membership says whether it gives rights
+_INHERIT_BY_GROUP = 160000  # Since this version, inheritance is an option of each membership.
 
 
 class _Conflict(DatabaseFailed):
-    """Another transaction has changed the same at the same time, so the statements had no effect."""
+    """The statements had no effect because of a conflict with a concurrent transaction."""
 
 
 class Session(asyncpg.Connection):  # type: ignore[misc]
     """A connection without prepared statements, which PgBouncer does not support in its transaction mode."""
 
     async def fetchval(self, query: str) -> Any:
-        """Return the first value of a query as a text or bool, or None. asyncpg uses this to recognize replicas."""
-        answer = io.BytesIO()  # of COPY, the only statement whose rows asyncpg reads without preparing it
-        await self.copy_from_query(query, output=answer, format="csv")
-        rows = list(csv.reader(io.StringIO(answer.getvalue().decode())))
+        """Return the first value of a query as a string or bool, or None. asyncpg uses this to detect replicas."""
+        output = io.BytesIO()  # COPY is the only statement whose rows asyncpg reads without preparing it.
+        await self.copy_from_query(query, output=output, format="csv")
+        rows = list(csv.reader(io.StringIO(output.getvalue().decode())))
         value = rows[0][0] if rows and rows[0] else None
         return {"t": True, "f": False}.get(str(value), value)
 
@@ -102,7 +103,7 @@ class Settings(RootSettings):
 
 
 class PostgreSql(DatabaseServer):
-    """Users of a PostgreSQL server. Its roles are valid for all databases of the server."""
+    """Manages the users of a PostgreSQL server. Its roles apply to all databases of the server."""
 
     settings = Settings
     credential_types = frozenset({"password", "client_certificate"})
@@ -113,31 +114,31 @@ class PostgreSql(DatabaseServer):
     )
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        if not given.connection_url:
+        settings, _ = Settings.load(details, {})
+        if not settings.connection_url:
             raise InvalidRequest("connection_url cannot be empty")
-        if given.auth_type:
-            raise InvalidRequest(f"auth_type {given.auth_type[:64]!r} is not supported")
-        self._url = Url(given.connection_url, {"username": given.username, "password": given.password}, files)
+        if settings.auth_type:
+            raise InvalidRequest(f"auth_type {settings.auth_type[:64]!r} is not supported")
+        self._url = Url(settings.connection_url, {"username": settings.username, "password": settings.password}, files)
         if self._url.host == NO_HOST:
             raise InvalidRequest("connection_url: must contain the host of the database, or the folder of its socket")
-        user = (self._url.user, self._url.password) if self._url.user else (given.username, given.password)
+        user = (self._url.user, self._url.password) if self._url.user else (settings.username, settings.password)
         self._root = RootUser(*user)
         if not self._root.name:
             raise InvalidRequest("connection_url: must contain a user: postgres://{{username}}:{{password}}@HOST/DB")
         self._options: dict[str, Any] = {"connection_class": Session}
-        if given.tls_ca or given.tls_certificate or given.private_key:
-            self._options["ssl"] = _tls(given, self._url)
-        self._hashed = given.password_authentication == "scram-sha-256"
-        size = given.max_open_connections if given.max_open_connections > 0 else _CONNECTIONS
-        idle = max(given.max_idle_connections, 0) if given.max_idle_connections else None
+        if settings.tls_ca or settings.tls_certificate or settings.private_key:
+            self._options["ssl"] = _tls(settings, self._url)
+        self._hashed = settings.password_authentication == "scram-sha-256"
+        size = settings.max_open_connections if settings.max_open_connections > 0 else _CONNECTIONS
+        idle = max(settings.max_idle_connections, 0) if settings.max_idle_connections else None
         try:
-            lifetime = parse_duration(given.max_connection_lifetime)
+            lifetime = parse_duration(settings.max_connection_lifetime)
         except ValueError as error:
             raise InvalidRequest(f"max_connection_lifetime: {error}") from None
         self._sessions = Sessions(size, idle, lifetime)
-        # PostgreSQL cannot change the rights on a table in two transactions at once. Statements that have had such a
-        # conflict get a lock here, and run for one user after the other.
+        # PostgreSQL cannot change the privileges on a table in two concurrent transactions. Statements that have had
+        # such a conflict get a lock here, and from then on run for one user at a time.
         self._turns: dict[tuple[str, ...], contextlib.AbstractAsyncContextManager[None]] = {}
 
     async def verify(self) -> None:
@@ -152,11 +153,13 @@ class PostgreSql(DatabaseServer):
         return status != "SELECT 0"
 
     async def _find(self, username: str) -> dict[str, Any] | None:
-        """Return the result of ``_FIND``, or None if there is no such user."""
+        """Return the arguments that ``_default_drop_statements`` needs for a user, or None if the user does not
+        exist.
+        """
         async with self._session() as session:
             text = await session.fetchval(fill(_FIND, {"name": username}))
-        found: dict[str, Any] | None = text and loads(text.encode())
-        return found
+        user_info: dict[str, Any] | None = text and loads(text.encode())
+        return user_info
 
     async def accepts(self, username: str, secret: str) -> bool:
         try:
@@ -177,9 +180,9 @@ class PostgreSql(DatabaseServer):
         await self._run(statements or _EXTEND, username, expiration=expiration)
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        found = await self._find(username)
-        if found is not None:
-            await self._run(statements or _drop(**found), username)
+        user_info = await self._find(username)
+        if user_info is not None:
+            await self._run(statements or _drop(**user_info), username)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         change = partial(self._run, statements or _SET_PASSWORD, username)
@@ -197,35 +200,36 @@ class PostgreSql(DatabaseServer):
         credential: Credential = NO_CREDENTIAL,
         expiration: float = 0.0,
     ) -> None:
+        """Fill in the placeholders of the statements and run them in one transaction, retrying after conflicts."""
         values = placeholders(username, credential, expiration)
         if credential.password and self._hashed:
             values["password"] = scram(credential.password)
         filled = [fill(statement, values) for statement in decoded(statements)] or [""]
-        # Sent together with the first and the last statement, which saves half of the time. Two statements are never
-        # sent together: if the quotes of one were wrong, the values in the other would not be safe.
+        # BEGIN and COMMIT are sent with the first and the last statement, which halves the time. Two of the operator's
+        # statements are never sent together: unbalanced quotes in one would allow injection through the other's values.
         filled[0] = f"BEGIN; {filled[0]}"
         filled[-1] += f"\n; COMMIT; {_RESET}"  # on its own line, because a statement can end with a comment
-        kind = tuple(statements)
-        for left in reversed(range(_ATTEMPTS)):
+        lock_key = tuple(statements)
+        for attempts_left in reversed(range(_ATTEMPTS)):
             try:
-                async with self._turns.get(kind, _AT_ONCE), self._session(values.get("password", "")) as session:
+                async with self._turns.get(lock_key, _AT_ONCE), self._session(values.get("password", "")) as session:
                     for statement in filled:
                         await session.execute(statement)
                 return
             except _Conflict:
-                if not left:
+                if not attempts_left:
                     raise
-                self._turns.setdefault(kind, asyncio.Lock())
+                self._turns.setdefault(lock_key, asyncio.Lock())
 
     @contextlib.asynccontextmanager
     async def _session(self, secret: str = "") -> AsyncIterator[Any]:
-        """Provide a connection of the root user. ``secret`` is removed from messages."""
+        """Yield a pooled connection of the root user, and convert driver errors, redacting ``secret`` from them."""
         try:
             async with self._sessions.use(self._connect) as session:
                 yield session
         except _FAILURES as error:
-            kind = _Conflict if isinstance(error, _CONFLICTS) else DatabaseFailed
-            raise (Refused if isinstance(error, _REFUSALS) else kind)(self._explain(error, secret)) from None
+            error_type = _Conflict if isinstance(error, _CONFLICTS) else DatabaseFailed
+            raise (Refused if isinstance(error, _REFUSALS) else error_type)(self._explain(error, secret)) from None
 
     async def _connect(self) -> Any:
         # Without a password, asyncpg would look for one in the server's environment and home directory.
@@ -235,6 +239,7 @@ class PostgreSql(DatabaseServer):
         )
 
     def _explain(self, error: BaseException, secret: str = "") -> str:
+        """Return a one-line message with the SQLSTATE for a driver error, with ``secret`` redacted."""
         state = getattr(error, "sqlstate", None)
         text = str(getattr(error, "message", None) or error).partition("\n")[0] or type(error).__name__
         if isinstance(error, TimeoutError):
@@ -243,33 +248,41 @@ class PostgreSql(DatabaseServer):
 
 
 def _drop(groups: Sequence[str], *, inherits: bool, version: int) -> list[str]:
-    """Return the default statements that remove a user, see ``_FIND``. What it owns then belongs to the root user. Only
-    somebody with the rights of both may do this, so the root user becomes a member of the user."""
-    # A user cannot belong to the root user while the root user is added to it.
-    leave = [f'REVOKE {group} FROM "{{{{name}}}}"' for group in groups]
+    """Return the default statements that drop a user and reassign its objects to the root user.
+
+    Reassigning requires the privileges of both roles, so the root user first becomes a member of the user. The
+    arguments come from ``_FIND_USER``.
+    """
+    # Memberships cannot be circular, so the user must first leave the groups that lead to the root user.
+    revocations = [f'REVOKE {group} FROM "{{{{name}}}}"' for group in groups]
     if version >= _INHERIT_BY_GROUP:
-        return [*leave, f"{_JOIN} WITH INHERIT TRUE", *_DROP]
+        return [*revocations, f"{_JOIN} WITH INHERIT TRUE", *_DROP]
     if inherits:
-        return [*leave, _JOIN, *_DROP]
-    return [*leave, _JOIN, "ALTER ROLE CURRENT_USER INHERIT", *_DROP, "ALTER ROLE CURRENT_USER NOINHERIT"]
+        return [*revocations, _JOIN, *_DROP]
+    return [*revocations, _JOIN, "ALTER ROLE CURRENT_USER INHERIT", *_DROP, "ALTER ROLE CURRENT_USER NOINHERIT"]
 
 
 def _login_refused(error: Exception) -> bool:
-    """Return whether the database has refused a login. PgBouncer has one SQLSTATE for all of its errors."""
+    """Return whether ``error`` means that the login was rejected.
+
+    PgBouncer uses one SQLSTATE for all of its errors, so these are recognized by their message.
+    """
     return isinstance(error, asyncpg.InvalidAuthorizationSpecificationError) or (
         isinstance(error, asyncpg.ProtocolViolationError)
         and str(error).endswith(("authentication failed", "no such user"))
     )
 
 
-def _tls(given: Settings, url: Url) -> ssl.SSLContext:
-    """Return a context with the certificates in the settings. Raises InvalidRequest."""
-    trusted = given.tls_ca or (certificates(url.sslrootcert) if url.sslrootcert else "")
-    context = tls_context(trusted, "tls_ca", insecure=not given.tls_ca and url.sslmode not in VERIFIED)
+def _tls(settings: Settings, url: Url) -> ssl.SSLContext:
+    """Return a TLS context with the certificates in the settings. Raises InvalidRequest if they are invalid."""
+    trusted = settings.tls_ca or (certificates(url.sslrootcert) if url.sslrootcert else "")
+    context = tls_context(trusted, "tls_ca", insecure=not settings.tls_ca and url.sslmode not in VERIFIED)
     if url.sslmode == "verify-ca":
         context.check_hostname = False
-    if given.tls_certificate or given.private_key:
-        show_certificate(context, f"{given.tls_certificate}\n{given.private_key}", "tls_certificate and private_key")
+    if settings.tls_certificate or settings.private_key:
+        show_certificate(
+            context, f"{settings.tls_certificate}\n{settings.private_key}", "tls_certificate and private_key"
+        )
     return context
 
 
@@ -280,5 +293,5 @@ def scram(password: str) -> str:
     salted = hashlib.pbkdf2_hmac("sha256", plain, salt, _SCRAM_ROUNDS)
     stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
     server = hmac.digest(salted, b"Server Key", "sha256")
-    salt_text, stored_text, server_text = (base64.b64encode(each).decode() for each in (salt, stored, server))
+    salt_text, stored_text, server_text = (base64.b64encode(value).decode() for value in (salt, stored, server))
     return f"SCRAM-SHA-256${_SCRAM_ROUNDS}:{salt_text}${stored_text}:{server_text}"

@@ -1,6 +1,6 @@
-"""Databases that a program made for Vault manages, see ``plugins/``.
+"""Support for external Vault database plugins (dbplugin v5); see ``plugins/``.
 
-The program names new users itself, and cannot be asked which users there are, or which passwords they have.
+Such a plugin chooses the names of new users itself, and has no way to look up users or test their passwords.
 """
 
 from __future__ import annotations
@@ -23,33 +23,37 @@ from ....plugins.proto.struct import Struct
 from . import Credential, DatabaseFailed, DatabaseServer, Refused, Undone
 from .statements import hidden
 
-_SUPPORTED = "supported_credential_types"  # a setting that a program adds itself
+_SUPPORTED = "supported_credential_types"  # A setting that the plugin adds itself.
 _CLOSE_SECONDS = 5.0
 
 
 class AnySettings(Params):
-    """The program checks its settings itself."""
+    """Accepts any settings, because the external plugin validates them."""
 
     open = True
 
 
 class ProgramServer(DatabaseServer):
-    """The users of a database that a program manages."""
+    """Manages the users of a database through an external plugin."""
 
     settings = AnySettings
     names_users = True
     username_template = '{{printf "v-%s-%s-%s" (.DisplayName | truncate 20) (.RoleName | truncate 20) (random 20)}}'
-    """For the names in client certificates."""
+    """Used only for the common names of client certificates."""
 
     def __init__(
         self, details: Mapping[str, Any], program: PluginSpec, programs: ProcessPool, denial: str = ""
     ) -> None:
-        """``denial``: why the namespace may not use the plugin. It then only deletes users, to revoke their leases."""
+        """Set up the plugin instance without starting it.
+
+        A non-empty ``denial`` is the reason why the namespace may not use the plugin. The plugin can then only delete
+        users, so that their leases can still be revoked.
+        """
         self._details, self._denial = dict(details), denial
         self._program, self._programs = program, programs
         self.version = program.version
         self._instance = _Instance(program, programs, self._details)
-        self._root_change = asyncio.Lock()  # others wait until the program knows the new root password
+        self._root_change = asyncio.Lock()  # Other calls wait until the plugin has the new root password.
         self._uses, self._unused = 0, asyncio.Event()
         self._unused.set()
         supported = details.get(_SUPPORTED)
@@ -65,8 +69,11 @@ class ProgramServer(DatabaseServer):
         raise Refused(f"the plugin {self._program.name} cannot be asked for users")
 
     async def accepts(self, username: str, secret: str) -> bool:
-        """Only the root user can be tried. For others, the answer is always False, and the change of a password whose
-        result is unknown is repeated."""
+        """Return whether the root user can log in with ``secret``.
+
+        Other users cannot be tested, so this returns False for them, and a rotation with an unknown outcome is
+        repeated.
+        """
         if username != self._details.get("username"):
             return False
         try:
@@ -127,10 +134,12 @@ class ProgramServer(DatabaseServer):
         await self._instance.close()
 
     def _check_allowed(self) -> None:
+        """Raise InvalidRequest if the namespace may not use the plugin."""
         if self._denial:
             raise InvalidRequest(self._denial)
 
     async def _call(self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = "") -> ResponseT:
+        """Call a gRPC method of the plugin, after waiting for any root rotation. ``secret`` is redacted from errors."""
         if not isinstance(request, database.DeleteUserRequest):
             self._check_allowed()
         async with self._root_change:
@@ -144,8 +153,10 @@ class ProgramServer(DatabaseServer):
                 self._unused.set()
 
     async def _try(self, details: Mapping[str, Any], *, verify: bool) -> Mapping[str, Any]:
-        """Return the settings as the program wants them to be stored. Raises Undone if it refuses them. With
-        ``verify``, it also connects to the database."""
+        """Initialize a temporary plugin instance with ``details``, and return the settings that it wants stored.
+
+        With ``verify``, the plugin also connects to the database. Raises PluginRolledBack if it rejects the settings.
+        """
         self._check_allowed()
         instance = _Instance(self._program, self._programs, details, verify=verify)
         try:
@@ -156,7 +167,7 @@ class ProgramServer(DatabaseServer):
 
 
 class _Instance:
-    """What a program has for one connection to a database."""
+    """An instance of an external plugin that is initialized for one database connection."""
 
     def __init__(
         self, program: PluginSpec, programs: ProcessPool, details: Mapping[str, Any], *, verify: bool = False
@@ -170,6 +181,7 @@ class _Instance:
             await self._plugin.start()
 
     async def call(self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = "") -> ResponseT:
+        """Call a gRPC method of the database service and return its response. ``secret`` is redacted from errors."""
         with _explained(self._details, secret):
             return await self._plugin.call(method, request)
 
@@ -186,7 +198,7 @@ class _Instance:
 
 @contextmanager
 def _explained(details: Mapping[str, Any], secret: str = "") -> Iterator[None]:
-    """Turn errors into DatabaseFailed, without passwords."""
+    """Convert plugin errors to DatabaseFailed, with ``secret`` and the root password redacted."""
     try:
         yield
     except InvalidRequest:

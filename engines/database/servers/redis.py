@@ -26,7 +26,7 @@ with extra("redis", "the database plugin for Redis"):
     from redis.exceptions import AuthenticationError, InvalidResponse, NoPermissionError, RedisError, ResponseError
 
 _CONNECT_SECONDS, _ANSWER_SECONDS = 5, 20
-_FAILURES = (RedisError, OSError, ValueError)  # ValueError: the host cannot be a name
+_FAILURES = (RedisError, OSError, ValueError)  # ValueError: the host name is invalid.
 Node = tuple[str, int]
 """A host and a port."""
 _UNKNOWN_NODES = (
@@ -47,17 +47,17 @@ class Settings(Params):
 
 
 class _Away(DatabaseFailed):
-    """A node does not answer."""
+    """A node is unreachable or did not send a valid response."""
 
 
 class _MayNot(Refused):
-    """The root user does not have the right for a command."""
+    """The root user lacks the permission for a command."""
 
 
 class Redis(DatabaseServer):
-    """Users of Redis or Valkey. A creation statement is a JSON list of ACL rules. There are no other statements.
+    """Manages the users of Redis or Valkey. A creation statement is a JSON list of ACL rules; no others are used.
 
-    Redis does not copy users to replicas or to other nodes of a cluster, so all commands go to every node.
+    Redis does not replicate users to replicas or to other nodes of a cluster, so all commands go to every node.
     """
 
     settings = Settings
@@ -68,22 +68,22 @@ class Redis(DatabaseServer):
     creation_statements = ('["~*", "+@read"]',)
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        check_address(given, "host", "username", "password")
-        self._nodes = [host_and_port(each.strip(), given.port) for each in given.host.split(",") if each.strip()]
-        self._root = RootUser(given.username, given.password)
-        tls = given.tls or given.insecure_tls or bool(given.ca_cert)
-        self._tls = tls_context(given.ca_cert, "ca_cert", insecure=given.insecure_tls) if tls else None
+        settings, _ = Settings.load(details, {})
+        check_address(settings, "host", "username", "password")
+        self._nodes = [host_and_port(host.strip(), settings.port) for host in settings.host.split(",") if host.strip()]
+        self._root = RootUser(settings.username, settings.password)
+        tls = settings.tls or settings.insecure_tls or bool(settings.ca_cert)
+        self._tls = tls_context(settings.ca_cert, "ca_cert", insecure=settings.insecure_tls) if tls else None
 
     async def verify(self) -> None:
-        answers = await self._run(("ROLE",), ("CLUSTER", "INFO"), optional=True)
-        most = max(_size(*answer) for answer in answers)
-        if most > len(self._nodes):
-            self.warnings = [_UNKNOWN_NODES.format(most=most)]
+        replies = await self._run(("ROLE",), ("CLUSTER", "INFO"), optional=True)
+        node_count = max(_size(*reply) for reply in replies)
+        if node_count > len(self._nodes):
+            self.warnings = [_UNKNOWN_NODES.format(most=node_count)]
 
     async def exists(self, username: str) -> bool:
-        answers = await self._run(("ACL", "GETUSER", username), skip_unanswered=True)
-        return any(found is not None for (found,) in answers)
+        replies = await self._run(("ACL", "GETUSER", username), skip_unanswered=True)
+        return any(user is not None for (user,) in replies)
 
     async def accepts(self, username: str, secret: str) -> bool:
         """Return whether all nodes accept the password."""
@@ -109,17 +109,20 @@ class Redis(DatabaseServer):
         await self._run(("ACL", "DELUSER", username), save=True)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
-        new = credential.password if username == self._root.name else ""
-        find = ("ACL", "GETUSER", username)
+        new_root_password = credential.password if username == self._root.name else ""
+        get_user = ("ACL", "GETUSER", username)
         try:
-            answers = await self._run(find, new=new)  # before any change, all nodes must answer
+            # All nodes must respond before anything is changed.
+            replies = await self._run(get_user, new=new_root_password)
         except _MayNot:
-            answers = []
-        for (host, port), (found,) in zip(self._nodes, answers, strict=bool(answers)):
-            if found is None:  # the database would create it
+            replies = []
+        for (host, port), (user,) in zip(self._nodes, replies, strict=bool(replies)):
+            if user is None:  # ACL SETUSER would create the user.
                 raise Refused(f"Redis at {host}:{port}: there is no user {username[:64]!r}")
         async with self._root.changing(username, credential.password):
-            await self._run(("ACL", "SETUSER", username, "resetpass", _hashed(credential)), save=True, new=new)
+            await self._run(
+                ("ACL", "SETUSER", username, "resetpass", _hashed(credential)), save=True, new=new_root_password
+            )
 
     async def close(self) -> None:
         """Do nothing: every operation has its own connection."""
@@ -132,16 +135,15 @@ class Redis(DatabaseServer):
         skip_unanswered: bool = False,
         new: str = "",
     ) -> list[list[Any]]:
-        """Run commands on all nodes as the root user, and return the answers of each. Every node gets them, even if
-        another one fails.
+        """Run commands as the root user on all nodes, even if some fail, and return each node's replies.
 
-        ``optional``: if the root user may not run a command, its answer is None. ``skip_unanswered``: go on without
-        nodes that do not answer, if others do. ``new``: the password that some nodes already have for the root user,
-        after an interrupted change.
+        ``save`` also writes the ACL file. With ``optional``, a rejected command yields None instead of raising. With
+        ``skip_unreachable``, unreachable nodes are ignored if at least one responds. ``new_root_password`` is tried on
+        nodes that reject the current one, as they may have it from an interrupted rotation.
         """
 
         async def call(node: Node) -> list[Any]:
-            async def work(user: str, password: str) -> list[Any]:
+            async def attempt(user: str, password: str) -> list[Any]:
                 try:
                     return await self._call(node, user, password, commands, save=save, optional=optional)
                 except AuthenticationError:
@@ -150,17 +152,18 @@ class Redis(DatabaseServer):
                     return await self._call(node, user, new, commands, save=save, optional=optional)
 
             try:
-                return await self._root.run(work, lambda error: isinstance(error, AuthenticationError))
+                return await self._root.run(attempt, lambda error: isinstance(error, AuthenticationError))
             except _FAILURES as error:
                 raise _kind(error)(_explain(node, error)) from None
 
         results = await asyncio.gather(*map(call, self._nodes), return_exceptions=True)
-        answers = [each for each in results if not isinstance(each, BaseException)]
-        errors = [each for each in results if isinstance(each, BaseException)]
-        for error in sorted(errors, key=lambda each: isinstance(each, Refused)):  # other nodes may still do it
-            if not (skip_unanswered and answers and isinstance(error, _Away)):
+        replies = [result for result in results if not isinstance(result, BaseException)]
+        errors = [result for result in results if isinstance(result, BaseException)]
+        # Raise errors with an unknown outcome first: those nodes may still apply the change.
+        for error in sorted(errors, key=lambda result: isinstance(result, Refused)):
+            if not (skip_unanswered and replies and isinstance(error, _Away)):
                 raise error
-        return answers
+        return replies
 
     async def _call(
         self,
@@ -172,6 +175,7 @@ class Redis(DatabaseServer):
         save: bool = False,
         optional: bool = False,
     ) -> list[Any]:
+        """Run commands on one node over a new connection, and return their replies. The options are as in ``_run``."""
         options: dict[str, Any] = {
             "host": node[0], "port": node[1], "username": username, "password": password, "protocol": 2,
             "driver_info": None, "socket_connect_timeout": _CONNECT_SECONDS, "socket_timeout": _ANSWER_SECONDS,
@@ -179,33 +183,36 @@ class Redis(DatabaseServer):
         }  # fmt: skip
         connection = Connection(**options)
         if self._tls:
-            connection = secured = SSLConnection(**options)
-            secured.ssl_context.context = self._tls  # its own would also trust the system's CAs
-        answers = []
+            connection = tls_connection = SSLConnection(**options)
+            # The driver's own context would also trust the system's CAs.
+            tls_connection.ssl_context.context = self._tls
+        replies = []
         try:
             await connection.connect()
             for command in commands:
                 await connection.send_command(*command)
                 try:
-                    answers.append(await connection.read_response())
+                    replies.append(await connection.read_response())
                 except ResponseError:
                     if not optional:
                         raise
-                    answers.append(None)
+                    replies.append(None)
             if save:
                 await _save(connection)
         finally:
             await connection.disconnect(nowait=True)
-        return answers
+        return replies
 
 
 def _kind(error: Exception) -> type[DatabaseFailed]:
+    """Return the exception class that corresponds to a driver error."""
     if isinstance(error, ResponseError):
         return _MayNot if isinstance(error, NoPermissionError) else Refused
     return DatabaseFailed if isinstance(error, AuthenticationError) else _Away
 
 
 def _explain(node: Node, error: Exception) -> str:
+    """Return a one-line message for a driver error on ``node``, without disclosing non-Redis responses."""
     # The parser's errors quote what it has received, which would disclose the banner of another kind of service. It
     # raises a plain ValueError for a line that starts like a number or a list, such as the greeting of IMAP.
     if isinstance(error, InvalidResponse) or type(error) is ValueError:
@@ -214,14 +221,14 @@ def _explain(node: Node, error: Exception) -> str:
 
 
 def _size(role: Any, cluster: Any) -> int:
-    """Return how many nodes a node knows, including itself, from its answers to ROLE and CLUSTER INFO."""
+    """Return the number of nodes that a node knows of, including itself, from its ROLE and CLUSTER INFO replies."""
     replicas = role[2] if role and role[0] == b"master" else [None] if role else []
-    found = re.search(rb"cluster_known_nodes:(\d{1,5})", cluster or b"")
-    return max(1 + len(replicas), int(found[1]) if found else 1)
+    match = re.search(rb"cluster_known_nodes:(\d{1,5})", cluster or b"")
+    return max(1 + len(replicas), int(match[1]) if match else 1)
 
 
 async def _save(connection: Connection) -> None:
-    """Write all users to the ACL file, if the server has one. Otherwise they end when it restarts."""
+    """Write all users to the ACL file if the server has one. Otherwise, they are lost when it restarts."""
     await connection.send_command("ACL", "SAVE")
     try:
         await connection.read_response()
@@ -247,4 +254,5 @@ def _rules(statement: str) -> list[str]:
 
 
 def _hashed(credential: Credential) -> str:
+    """Return the ACL rule that adds the credential's password as a SHA-256 hash."""
     return "#" + hashlib.sha256(credential.password.encode()).hexdigest()

@@ -1,4 +1,4 @@
-"""The root user of a database, and changes of its password."""
+"""The root user of a database, and the safe rotation of its password."""
 
 from __future__ import annotations
 
@@ -28,32 +28,35 @@ class RootSettings(Params):
 
 
 class RootUser:
-    """A name and a password, which can change while other requests log in with it."""
+    """The root user's name and password. The password can be rotated while other requests are logging in with it."""
 
     def __init__(self, name: str, password: str) -> None:
         self.name, self.password = name, password
         self._change: asyncio.Future[None] | None = None
 
     async def run(
-        self, work: Callable[[str, str], Awaitable[_Result]], refused: Callable[[Exception], bool]
+        self, operation: Callable[[str, str], Awaitable[_Result]], is_login_rejected: Callable[[Exception], bool]
     ) -> _Result:
-        """Call ``work`` with the name and the password. If the database has ``refused`` them because the password was
-        changed at the same time, call it again with the new one."""
+        """Call ``operation`` with the name and password, and return its result.
+
+        If ``is_login_rejected`` is true for its error and the password was rotated concurrently, the call is retried
+        once with the new password.
+        """
         password = self.password
         try:
-            return await work(self.name, password)
+            return await operation(self.name, password)
         except Exception as error:
-            if not refused(error):
+            if not is_login_rejected(error):
                 raise
             if self._change is not None:
                 await asyncio.wait([self._change], timeout=_CHANGE_SECONDS)
             if self.password == password:
                 raise
-        return await work(self.name, self.password)
+        return await operation(self.name, self.password)
 
     @contextlib.asynccontextmanager
     async def changing(self, username: str, password: str) -> AsyncIterator[None]:
-        """Wrap the change of a user's password. If it is the root user, remember the new password."""
+        """Wrap a password change. If ``username`` is the root user, switch to ``password`` when the block succeeds."""
         if username != self.name:
             yield
             return
@@ -74,9 +77,12 @@ async def change_password(
     change: Callable[[Credential], Awaitable[None]],
     advice: str = "check root_rotation_statements",
 ) -> None:
-    """Call ``change`` with the new credential of a user. ``root``: the name and old password of the root user. If it is
-    this user, and the database does not accept the new password, ``change`` gets the old one again. Otherwise, wrong
-    statements would lock the server out. Raises Refused in this case, with ``advice``."""
+    """Set a user's credential by calling ``change``, and guard against locking out the root user.
+
+    ``root`` is the root user's name and old password. If ``username`` is that user and the new password does not work
+    afterwards, for example because the statements are wrong, the old password is restored and Refused is raised with
+    ``advice`` in its message.
+    """
     await change(credential)
     if username != root[0] or not await _refuses(server, username, credential.password):
         return
@@ -86,7 +92,7 @@ async def change_password(
 
 
 async def _refuses(server: DatabaseServer, username: str, password: str) -> bool:
-    """Return whether a login fails because of the password, and not because there are too many connections."""
+    """Return whether the database rejects the password. Other failures, such as too many connections, return False."""
     try:
         return not await server.accepts(username, password)
     except DatabaseFailed:

@@ -28,16 +28,17 @@ mssql_python.pooling(enabled=False)  # the pool would accept a password that is 
 _CONNECT_SECONDS, _ANSWER_SECONDS, _WORK_SECONDS = 5, 20, 60
 _WRONG_PASSWORD = "Invalid authorization specification"  # what the driver calls the SQLSTATE 28000
 _REFUSED = "Syntax error or access violation"  # the SQLSTATE 42000
-_SOURCES = re.compile(r"^(\[[^]]*\])*")  # which parts of the driver report the error
+_SOURCES = re.compile(r"^(\[[^]]*\])*")  # Prefixes that name the reporting driver components.
 _MAY_WORK_LATER = re.compile(r"rerun the transaction|retry the (request|connection)|please try again", re.IGNORECASE)
-"""How SQL Server and Azure SQL Database say that a transaction had no effect, and may succeed if it is repeated: after
-a deadlock, when there are too many requests, and while a database starts."""
+"""Matches the messages of SQL Server and Azure SQL Database for a transaction that had no effect and can be retried:
+after a deadlock, during throttling, and while a database starts.
+"""
 _PAUSES = (0.1, 0.5, 5.0, 10.0, 20.0)  # seconds
 
 
 @dataclass(frozen=True, slots=True)
 class _Statements:
-    """The default statements for one kind of users."""
+    """The default statements for one kind of user: server logins or contained database users."""
 
     find: str
     set_password: str
@@ -59,7 +60,9 @@ _REMOVABLE = (
     "SELECT name FROM sys.database_principals WHERE sid = SUSER_SID('{{name}}') AND EXISTS"
     " (SELECT 1 FROM sys.fn_my_permissions(NULL, 'DATABASE') WHERE permission_name = 'ALTER ANY USER')"
 )
-"""Finds the user of a login in the current database, if the root user may remove it. It may see others, too."""
+"""Finds a login's user in the current database, but only if the root user may drop it. Being able to see it is not
+enough.
+"""
 
 Execute = Callable[[str], list[Any]]
 """Runs a batch, and returns the first column of its last result."""
@@ -71,7 +74,7 @@ class Settings(RootSettings):
 
 
 class SqlServer(BlockingServer):
-    """Logins of a Microsoft SQL Server, or the users of a contained database."""
+    """Manages the logins of a Microsoft SQL Server, or the users of a contained database."""
 
     settings = Settings
     failures = (mssql_python.Error,)
@@ -81,17 +84,17 @@ class SqlServer(BlockingServer):
     )
 
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
-        given, _ = Settings.load(details, {})
-        if not given.connection_url:
+        settings, _ = Settings.load(details, {})
+        if not settings.connection_url:
             raise InvalidRequest("connection_url cannot be empty")
-        address = parse(given.connection_url)
-        self.prepare(given, address.user or "{{username}}", address.password if address.user else "{{password}}")
+        address = parse(settings.connection_url)
+        self.prepare(settings, address.user or "{{username}}", address.password if address.user else "{{password}}")
         self._address = address.server
         self._options = {"server": address.server, **address.options}
         self.warnings = [f"connection_url: {name[:64]!r} has no effect" for name in address.ignored]
         if missing := PROTECTING.intersection(address.ignored):
             self.problem = f"connection_url: {min(missing)} is not supported: leave it out, or use encrypt=strict"
-        self._contained = given.contained_db
+        self._contained = settings.contained_db
         self._statements = _CONTAINED_USERS if self._contained else _LOGINS
         self.set_password = (self._statements.set_password,)
 
@@ -111,7 +114,7 @@ class SqlServer(BlockingServer):
             await self._run(lambda execute: _drop_login(execute, username), autocommit=True)
 
     async def log_in(self, username: str, password: str) -> None:
-        # Every login can open the database master, but not that of the connection
+        # Every login can open the master database, but not necessarily the connection's database.
         options = self._options if self._contained else {**self._options, "database": "master"}
         await self._call(options, username, password, lambda execute: None)
 
@@ -132,30 +135,34 @@ class SqlServer(BlockingServer):
 
         await self._run(run, credential.password)
 
-    async def _run(self, work: Callable[[Execute], Any], secret: str = "", *, autocommit: bool = False) -> Any:
-        """Run ``work`` as the root user, in a transaction by default. ``secret`` is removed from messages."""
+    async def _run(self, operation: Callable[[Execute], Any], secret: str = "", *, autocommit: bool = False) -> Any:
+        """Run ``operation`` as the root user, in a transaction unless ``autocommit`` is set, retrying transient errors.
+
+        ``secret`` is redacted from error messages.
+        """
 
         async def attempt(user: str, password: str) -> Any:
-            for pause in _PAUSES:
+            for delay in _PAUSES:
                 try:
-                    return await self._call(self._options, user, password, work, autocommit)
+                    return await self._call(self._options, user, password, operation, autocommit)
                 except mssql_python.Error as error:
                     if not _MAY_WORK_LATER.search(str(error)):
                         raise
-                await asyncio.sleep(pause)
-            return await self._call(self._options, user, password, work, autocommit)
+                await asyncio.sleep(delay)
+            return await self._call(self._options, user, password, operation, autocommit)
 
         return await self.as_root(attempt, secret)
 
     async def _call(self, *arguments: Any) -> Any:
-        loop, given_up = asyncio.get_running_loop(), threading.Event()
+        """Call ``_run_blocking`` in the thread pool with a timeout. Raises DatabaseFailed if the timeout expires."""
+        loop, abandoned = asyncio.get_running_loop(), threading.Event()
         try:
-            async with asyncio.timeout(_WORK_SECONDS):  # a server that does not answer stops the driver for 4 minutes
-                return await loop.run_in_executor(self.threads, _work, given_up, *arguments)
+            async with asyncio.timeout(_WORK_SECONDS):  # An unresponsive server blocks the driver for 4 minutes.
+                return await loop.run_in_executor(self.threads, _work, abandoned, *arguments)
         except TimeoutError:
             raise DatabaseFailed(f"SQL Server at {self._address}: no answer in {_WORK_SECONDS} seconds") from None
         finally:
-            given_up.set()
+            abandoned.set()
 
     def login_refused(self, error: Exception) -> bool:
         return isinstance(error, mssql_python.Error) and error.driver_error == _WRONG_PASSWORD
@@ -169,14 +176,14 @@ class SqlServer(BlockingServer):
 
 
 def _work(
-    given_up: threading.Event,
+    abandoned: threading.Event,
     options: Mapping[str, Any],
     user: str,
     password: str,
-    work: Callable[[Execute], Any],
+    operation: Callable[[Execute], Any],
     autocommit: bool = False,
 ) -> Any:
-    """Log in, and run ``work`` in a transaction. It is undone if nobody waits for it any more."""
+    """Log in, run ``operation`` in a transaction, and return its result. Rolls back if ``abandoned`` has been set."""
     with mssql_python.connect(
         autocommit=autocommit, timeout=_CONNECT_SECONDS, uid=user, pwd=password, **options
     ) as connection:
@@ -190,21 +197,21 @@ def _work(
                 rows = cursor.fetchall() if cursor.description else []
             return [row[0] for row in rows]
 
-        result = work(execute)
-        if given_up.is_set():
+        result = operation(execute)
+        if abandoned.is_set():
             connection.rollback()
         return result
 
 
 def _drop_login(execute: Execute, name: str) -> None:
-    """Remove a login and its users in all databases. A login cannot be removed while it is connected."""
+    """Drop a login and its users in all databases, after killing its sessions, which would prevent that."""
 
     def run(batch: str) -> list[Any]:
         return execute(fill(batch, {"name": name}, TSQL))
 
     run("ALTER LOGIN [{{name}}] DISABLE")
     for session in run("SELECT session_id FROM sys.dm_exec_sessions WHERE original_login_name = '{{name}}'"):
-        with contextlib.suppress(mssql_python.Error):  # it has ended by itself
+        with contextlib.suppress(mssql_python.Error):  # The session has already closed.
             execute(f"KILL {session}")
     for database in run(
         "SELECT name FROM sys.databases WHERE HAS_DBACCESS(name) = 1"

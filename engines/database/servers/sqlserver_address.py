@@ -22,7 +22,7 @@ _SYNONYMS = {
     "pwd": "password", "initial catalog": "database", "application name": "app name",
 }  # fmt: skip
 _YES, _NO = ("true", "1", "t", "yes"), ("false", "0", "f", "no")
-_ENCRYPTION = {  # the driver's word, and whether the certificate is checked
+_ENCRYPTION = {  # The driver's value, and whether the certificate is verified.
     **dict.fromkeys(("", "optional", *_NO), ("yes", False)),
     **dict.fromkeys(("mandatory", *_YES), ("yes", True)),
     "strict": ("strict", True),
@@ -31,14 +31,14 @@ _ENCRYPTION = {  # the driver's word, and whether the certificate is checked
 _OPTIONS = {"database", "applicationintent", "hostnameincertificate", "multisubnetfailover"}
 _WITHOUT_EFFECT = {"app name", "connection timeout", "dial timeout", "keepalive", "log", "packet size"}
 PROTECTING = frozenset({"tlsmin", "epa enabled"})
-"""Parameters that protect the connection, but cannot be passed to the driver."""
+"""Security parameters that cannot be passed to the driver."""
 _NOT_SUPPORTED = ("fedauth", "authenticator", "certificate", "clientcertpath", "krb5-")
-"""Beginnings of parameters that change how the server or the user is recognized."""
+"""Prefixes of parameters that change how the server or the user is authenticated."""
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """``server`` and ``options`` are for the driver. ``ignored``: parameters that have no effect here."""
+    """A parsed connection string. ``server`` and ``options`` go to the driver; ``ignored`` lists unused parameters."""
 
     server: str
     user: str
@@ -48,25 +48,25 @@ class Address:
 
 
 def parse(text: str) -> Address:
-    """Raises InvalidRequest."""
+    """Parse a connection string in URL or keyword form. Raises InvalidRequest if it is invalid or unsupported."""
     try:
-        given = _of_url(text) if "://" in text else _of_keywords(text)
+        parameters = _of_url(text) if "://" in text else _of_keywords(text)
     except ValueError:
         raise InvalidRequest(_FORM) from None
-    server = _SERVER.fullmatch(given.pop("server", ""))
-    port = given.pop("port", "") or (server and server["port"]) or ""
+    server = _SERVER.fullmatch(parameters.pop("server", ""))
+    port = parameters.pop("port", "") or (server and server["port"]) or ""
     if server is None or (port and not is_port(port)):
         raise InvalidRequest(_FORM)
     host = {".": "localhost", "(local)": "localhost"}.get(server["host"].strip(), server["host"].strip())
-    place = f"{host}\\{server['instance']}" if server["instance"] and not port else f"{host},{port or 1433}"
-    user, password = given.pop("user id", ""), given.pop("password", "")
-    options = _options(given)
-    ignored = sorted(given.keys() - _OPTIONS - _WITHOUT_EFFECT)
-    return Address(place, user, password, options, tuple(ignored))
+    server_address = f"{host}\\{server['instance']}" if server["instance"] and not port else f"{host},{port or 1433}"
+    user, password = parameters.pop("user id", ""), parameters.pop("password", "")
+    options = _options(parameters)
+    ignored = sorted(parameters.keys() - _OPTIONS - _WITHOUT_EFFECT)
+    return Address(server_address, user, password, options, tuple(ignored))
 
 
 def _of_url(text: str) -> dict[str, str]:
-    """Raises ValueError."""
+    """Return the parameters of a ``sqlserver://`` URL. Raises ValueError if it is malformed."""
     url = urlsplit(text)
     instance = url.path.strip("/")
     if url.scheme != "sqlserver" or not url.hostname or "/" in instance:
@@ -78,30 +78,34 @@ def _of_url(text: str) -> dict[str, str]:
 
 
 def _of_keywords(text: str) -> dict[str, str]:
-    """Raises ValueError."""
-    pairs = [each.partition("=") for each in text.split(";") if each.strip()]
-    if not all(sign for _, sign, _ in pairs):
+    """Return the parameters of a ``name=value;...`` connection string. Raises ValueError if it is malformed."""
+    pairs = [item.partition("=") for item in text.split(";") if item.strip()]
+    if not all(separator for _, separator, _ in pairs):
         raise ValueError
     return _named([(name, value.strip()) for name, _, value in pairs])
 
 
 def _named(pairs: list[tuple[str, str]]) -> dict[str, str]:
+    """Return the pairs as a dict, with names lowercased and synonyms replaced by their canonical names."""
     names = [" ".join(name.lower().split()) for name, _ in pairs]
     return {_SYNONYMS.get(name, name): value for name, (_, value) in zip(names, pairs, strict=True)}
 
 
-def _options(given: dict[str, str]) -> dict[str, str]:
-    """Return the driver's options for these parameters, and remove those about TLS. Raises InvalidRequest."""
-    encrypt = given.pop("encrypt", "").lower()
-    trust = given.pop("trustservercertificate", given.pop("trust server certificate", "")).lower()
+def _options(parameters: dict[str, str]) -> dict[str, str]:
+    """Return the driver options for the parameters, and remove the encryption parameters from ``parameters``.
+
+    Raises InvalidRequest if a parameter is invalid or unsupported.
+    """
+    encrypt = parameters.pop("encrypt", "").lower()
+    trust = parameters.pop("trustservercertificate", parameters.pop("trust server certificate", "")).lower()
     if encrypt not in _ENCRYPTION:
         raise InvalidRequest("connection_url: encrypt must be true, false, strict or disable")
     if trust not in ("", *_YES, *_NO):
         raise InvalidRequest("connection_url: TrustServerCertificate must be true or false")
-    if strange := [name for name in given if name.startswith(_NOT_SUPPORTED)]:
-        raise InvalidRequest(f"connection_url: the parameter {strange[0][:64]!r} is not supported")
-    level, checked = _ENCRYPTION[encrypt]
+    if unsupported := [name for name in parameters if name.startswith(_NOT_SUPPORTED)]:
+        raise InvalidRequest(f"connection_url: the parameter {unsupported[0][:64]!r} is not supported")
+    level, verify_certificate = _ENCRYPTION[encrypt]
     if trust:
-        checked = trust in _NO
-    options = {name: value for name, value in given.items() if name in _OPTIONS}
-    return {**options, "encrypt": level, "trustservercertificate": "no" if checked else "yes"}
+        verify_certificate = trust in _NO
+    options = {name: value for name, value in parameters.items() if name in _OPTIONS}
+    return {**options, "encrypt": level, "trustservercertificate": "no" if verify_certificate else "yes"}

@@ -22,9 +22,12 @@ _COMMON = r"""/\*.*?\*/ | '(?:[^']|'')*' | "(?:[^"]|"")*" | \{\{\s*\w+\s*\}\}"""
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """The quoting rules of a database. ``pieces`` matches everything that is not plain SQL: comments, strings, quoted
-    names, and placeholders. ``name`` is the quote around names of users. ``backslash``: quotes inside of a string get
-    a backslash. Otherwise, they are doubled. ``prefix``: what precedes a string that can contain all characters."""
+    """The quoting rules of a database.
+
+    ``pieces`` matches everything that is not plain SQL: comments, strings, quoted names and placeholders.
+    ``name_quote`` is the quote character for usernames. If ``backslash`` is set, quotes inside a string are escaped
+    with a backslash instead of being doubled. ``prefix`` precedes Unicode string literals, like ``N`` in T-SQL.
+    """
 
     pieces: re.Pattern[str]
     name: str
@@ -67,48 +70,52 @@ _ALONE = re.compile(r"""[nN]?(['"`[]?)\{\{\s*(\w+)\s*\}\}['"`\]]?""")
 _HARMLESS = re.compile(r"[\w.@:+/=-]*|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\+0000", re.ASCII)
 _STRING = re.compile(r"(?:(?P<start>[nN]?')|(?P<tag>\$\w*\$))(?P<body>.*)(?:'|(?P=tag))", re.DOTALL)
 _SPECIAL_IN_STRINGS = re.compile(r"\\|\$\w*\$|[^\S ]")
-"""What could end a string around the statement, or has a meaning in other languages than SQL."""
+"""Matches characters that could terminate an enclosing string, or that are special in languages other than SQL."""
 _COMMENT = re.compile(r"[^-]*--")
-"""A value that could shorten a statement if its placeholder has no quotes. Names such as ``v-root-billing--x``, for the
-role ``billing-rw``, could not: their first hyphen already makes such a statement invalid."""
+"""Matches a value that could comment out the rest of a statement if its placeholder is unquoted. Names such as
+``v-root-billing--x``, for the role ``billing-rw``, cannot: their first hyphen already makes such a statement invalid.
+"""
 _NAMES = ("name", "username")
-_SHOWN = 6  # this many characters of a secret are removed, fewer can be a word of the message
+_SHOWN = 6  # A shorter prefix of a secret could be an ordinary word of the message.
 
 
 def decoded(statements: Sequence[str]) -> list[str]:
     """Return statements as plain SQL. Each can also be a JSON list of statements, and either form can be in base64."""
-    found: list[str] = []
+    result: list[str] = []
     for statement in statements:
         text = bare(decode_text(bare(statement)))
         try:
-            several = loads(text.encode()) if text.startswith("[") else None
+            parsed = loads(text.encode()) if text.startswith("[") else None
         except ValueError:  # such as a name in brackets, in T-SQL
-            several = None
-        found += several if several and all(isinstance(each, str) for each in several) else [text]
-    return found
+            parsed = None
+        result += parsed if parsed and all(isinstance(item, str) for item in parsed) else [text]
+    return result
 
 
 def fill(statement: str, values: Mapping[str, str], dialect: Dialect = POSTGRESQL, *, nested: bool = False) -> str:
-    """Replace the placeholders in ``statement`` with ``values``. Unknown placeholders stay. ``nested``: the statement
-    is in a string, such as the body of a function. Raises InvalidRequest."""
+    """Replace the placeholders in ``statement`` with safely quoted ``values``. Unknown placeholders are kept.
 
-    def replaced(piece: re.Match[str]) -> str:
+    ``nested`` means that the statement is itself inside a string, such as a function body. Raises InvalidRequest if a
+    value cannot be quoted safely where its placeholder is.
+    """
+
+    def replace_piece(piece: re.Match[str]) -> str:
         text = piece[0]
         # E or U& in front of the quote changes the meaning of a string
         before = statement[max(piece.start() - 1, 0) : piece.start()]
-        alone = _ALONE.fullmatch(text)
-        if alone and alone[2] in values and not (alone[1] and re.match(r"[\w&]", before)):
-            value, quote = values[alone[2]], alone[1]
+        standalone = _ALONE.fullmatch(text)
+        if standalone and standalone[2] in values and not (standalone[1] and re.match(r"[\w&]", before)):
+            value, quote = values[standalone[2]], standalone[1]
             if nested and (not quote or _SPECIAL_IN_STRINGS.search(value)):
-                return _PLACEHOLDER.sub(inside, text)
+                return _PLACEHOLDER.sub(replace_embedded, text)
             if not quote:
-                quote = dialect.name if alone[2] in _NAMES else "'"
+                quote = dialect.name if standalone[2] in _NAMES else "'"
             return (dialect.prefix if quote == "'" else "") + quoted(value, quote, backslash=dialect.backslash)
         if not re.match(r"[\w&]", before) and (string := _STRING.fullmatch(text)) and not dialect.backslash:
             return _in_string(string, values, dialect)
-        return _PLACEHOLDER.sub(inside, text)
+        return _PLACEHOLDER.sub(replace_embedded, text)
 
-    def inside(placeholder: re.Match[str]) -> str:
+    def replace_embedded(placeholder: re.Match[str]) -> str:
         value = values.get(placeholder[1])
         if value is None:
             return placeholder[0]
@@ -119,7 +126,7 @@ def fill(statement: str, values: Mapping[str, str], dialect: Dialect = POSTGRESQ
             )
         return value
 
-    return dialect.pieces.sub(replaced, statement)
+    return dialect.pieces.sub(replace_piece, statement)
 
 
 def _in_string(string: re.Match[str], values: Mapping[str, str], dialect: Dialect) -> str:
@@ -131,15 +138,15 @@ def _in_string(string: re.Match[str], values: Mapping[str, str], dialect: Dialec
 
 
 def split(statements: str, dialect: Dialect) -> list[str]:
-    """Return the statements between semicolons, for a database that accepts only one at a time."""
+    """Split SQL text at semicolons outside strings and comments, for databases that accept one statement at a time."""
     plain = dialect.pieces.sub(lambda piece: " " * len(piece[0]), statements)
-    ends = [found.start() for found in re.finditer(";", plain)]
+    ends = [match.start() for match in re.finditer(";", plain)]
     parts = [statements[start:end] for start, end in zip([0, *(end + 1 for end in ends)], [*ends, None], strict=True)]
     return [part for part in parts if part.strip()]
 
 
 def placeholders(username: str, credential: Credential = NO_CREDENTIAL, expiration: float = 0.0) -> dict[str, str]:
-    """Return the values for ``fill``. ``expiration`` is in seconds since the epoch; 0: none."""
+    """Return the placeholder values for ``fill_placeholders``. ``expiration`` is in seconds since the epoch, or 0."""
     values = {"name": username, "username": username, **credential.placeholders}
     if expiration:
         values["expiration"] = datetime.fromtimestamp(expiration, UTC).strftime("%Y-%m-%d %H:%M:%S+0000")
@@ -147,7 +154,10 @@ def placeholders(username: str, credential: Credential = NO_CREDENTIAL, expirati
 
 
 def quoted(value: str, quote: str, *, backslash: bool = False) -> str:
-    """Put ``value`` in quotes: ``"`` or ``[`` for a name, ``'`` for a string. Raises InvalidRequest."""
+    """Quote and escape ``value``, with ``"`` or ``[`` for a name and ``'`` for a string.
+
+    Raises InvalidRequest if it contains a NUL byte.
+    """
     if "\0" in value:
         raise InvalidRequest("a value for the database contains a zero byte")
     if backslash:
@@ -158,7 +168,7 @@ def quoted(value: str, quote: str, *, backslash: bool = False) -> str:
 
 
 def hidden(text: str, secret: str) -> str:
-    """Remove a secret from a message of the database, which may quote the beginning of it like a statement."""
+    """Redact a secret from a database error message, which may quote it escaped or truncated."""
     for form in {secret, quoted(secret, "'")[1:-1], quoted(secret, "'", backslash=True)[1:-1]}:
         for length in range(len(form), min(len(form), _SHOWN) - 1, -1):
             if length and form[:length] in text:

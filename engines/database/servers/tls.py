@@ -1,4 +1,4 @@
-"""TLS as the settings of a connection ask for it."""
+"""TLS settings for plugins that take their certificates as a PEM bundle."""
 
 from __future__ import annotations
 
@@ -23,25 +23,26 @@ class BundleSettings(Params):
     pem_json: Annotated[str, Field("The same as JSON, in the form that pki/issue returns.", sensitive=True)] = ""
 
 
-def bundle_warnings(given: BundleSettings) -> list[str]:
-    return ["pem_bundle has no effect, because pem_json is set"] if given.pem_bundle and given.pem_json else []
+def bundle_warnings(settings: BundleSettings) -> list[str]:
+    """Return a warning if ``pem_bundle`` is ignored because ``pem_json`` is set."""
+    return ["pem_bundle has no effect, because pem_json is set"] if settings.pem_bundle and settings.pem_json else []
 
 
-def bundle_context(given: BundleSettings) -> SSLContext | None:
-    """Return a context as ``given`` asks for it, or None if TLS is off. Raises InvalidRequest."""
-    setting = "pem_json" if given.pem_json else "pem_bundle"
-    bundle = _joined(given.pem_json) if given.pem_json else given.pem_bundle
-    if not (bundle or given.tls or given.insecure_tls):
+def bundle_context(settings: BundleSettings) -> SSLContext | None:
+    """Return the TLS context for the settings, or None if TLS is off. Raises InvalidRequest if the PEM is invalid."""
+    setting = "pem_json" if settings.pem_json else "pem_bundle"
+    bundle = _joined(settings.pem_json) if settings.pem_json else settings.pem_bundle
+    if not (bundle or settings.tls or settings.insecure_tls):
         return None
     if "PRIVATE KEY" not in bundle:
-        return tls_context(bundle, setting, insecure=given.insecure_tls)
+        return tls_context(bundle, setting, insecure=settings.insecure_tls)
     # The first certificate is the client's, and the others are those of the CA
-    authorities = "\n".join(certificates_in(bundle)[1:])
-    return tls_context(authorities, setting, insecure=given.insecure_tls, client=bundle)
+    ca_certificates = "\n".join(certificates_in(bundle)[1:])
+    return tls_context(ca_certificates, setting, insecure=settings.insecure_tls, client=bundle)
 
 
 def _joined(text: str) -> str:
-    """Return the PEM texts in the data of ``pki/issue``. Raises InvalidRequest."""
+    """Convert the JSON data of a ``pki/issue`` response to a PEM bundle. Raises InvalidRequest if it is malformed."""
     try:
         data = loads(text.encode())
         chain = data.get("ca_chain") or [data.get("issuing_ca", "")]
