@@ -77,7 +77,10 @@ Value = int | str | bytes | Mapping[int, Any] | list[Any]
 
 
 def protobuf(fields: Mapping[int, Value]) -> bytes:
-    """A protocol buffer. Lists are repeated fields, and mappings are messages."""
+    """Serialize a Protocol Buffers message. Lists are repeated fields, and mappings are nested messages.
+
+    Fixtures give field numbers instead of using the server's definitions, so that a wrong number there fails a test.
+    """
     return b"".join(
         _field(number, each)
         for number, value in fields.items()
