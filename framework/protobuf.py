@@ -115,8 +115,7 @@ class _Converter(NamedTuple):
     to_library: Callable[[Any], Any]
 
 
-@cache
-def _converters(message_class: type) -> dict[str, _Converter]:
+def _build_converters(message_class: type) -> dict[str, _Converter]:
     return {name: _converter(annotation) for name, annotation in get_type_hints(message_class).items()}
 
 
@@ -150,8 +149,7 @@ def _converter(annotation: Any) -> _Converter:
     return _Converter(annotation, False, annotation, annotation._from_library, annotation._to_library)
 
 
-@cache
-def _library_class(message_class: type) -> tuple[Any, type[Exception]]:
+def _build_library_class(message_class: type) -> tuple[Any, type[Exception]]:
     """Build the library's class for a message definition. Return it with the exception that its parser raises."""
     from google.protobuf import descriptor_pb2, descriptor_pool, message, message_factory
 
@@ -176,3 +174,7 @@ def _library_class(message_class: type) -> tuple[Any, type[Exception]]:
     pool = descriptor_pool.DescriptorPool()  # a private pool, so that names cannot collide and threads share nothing
     pool.AddSerializedFile(schema.SerializeToString())
     return message_factory.GetMessageClass(pool.FindMessageTypeByName(root_name)), message.DecodeError
+
+
+_converters: Callable[[type], dict[str, _Converter]] = cache(_build_converters)
+_library_class: Callable[[type], tuple[Any, type[Exception]]] = cache(_build_library_class)

@@ -27,6 +27,7 @@ MAX_INBOUND_STREAMS = 256
 STREAM_WINDOW_BYTES = 1 << 20
 _CONNECTION_WINDOW_BYTES = 1 << 24
 _MAX_HEADER_LIST_BYTES = 1 << 16
+_ACK_DELAY_SECONDS = 0.05
 _MAX_BYTES_PER_STEP = 1 << 18  # framing and encrypting a large message in one step would block the event loop
 
 
@@ -115,7 +116,11 @@ class Connection(asyncio.Protocol):
     def __init__(self, handler: StreamHandler | None = None) -> None:
         is_client = handler is None
         self._handler = handler
-        self._h2 = H2Connection(H2Configuration(client_side=is_client, header_encoding=None))
+        self._h2 = H2Connection(
+            H2Configuration(  # only received headers need checking: those that are sent are built by ``rpc``
+                client_side=is_client, validate_outbound_headers=False, normalize_outbound_headers=False
+            )
+        )
         self._h2.state_machine = _DrainingStateMachine()
         self._h2.local_settings = Settings(
             client=is_client,
@@ -131,6 +136,7 @@ class Connection(asyncio.Protocol):
         self._handlers = Group()
         self._capacity_changed = asyncio.Event()
         self._writing_paused = self._flush_scheduled = False
+        self._delayed_acks = b""
         self._close_reason = ""  # set as soon as no more streams can be opened
 
     @property
@@ -193,9 +199,13 @@ class Connection(asyncio.Protocol):
             self._flush()  # h2 has queued a GOAWAY frame with the error code
             self.close(f"the other side does not speak HTTP/2: {error}")
             return
+        # Go sends a PING with almost every call. Its acknowledgement goes out with the next frame, to save a write.
+        if not self._flush_scheduled and (acks := self._h2.data_to_send()):
+            if not self._delayed_acks:
+                asyncio.get_running_loop().call_later(_ACK_DELAY_SECONDS, self._write, b"")
+            self._delayed_acks += acks
         for event in received_events:
             self._handle_event(event)
-        self._schedule_flush()
 
     def _handle_event(self, event: events.Event) -> None:
         stream = self._streams.get(getattr(event, "stream_id", 0))
@@ -268,6 +278,11 @@ class Connection(asyncio.Protocol):
 
     def _flush(self) -> None:
         self._flush_scheduled = False
-        data = self._h2.data_to_send()
+        if data := self._h2.data_to_send():
+            self._write(data)
+
+    def _write(self, data: bytes) -> None:
+        """Write the delayed acknowledgements, followed by ``data``."""
+        data, self._delayed_acks = self._delayed_acks + data, b""
         if data and self._transport is not None and not self._transport.is_closing():
             self._transport.write(data)

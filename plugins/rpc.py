@@ -14,6 +14,8 @@ from typing import Any, TypeAlias
 from urllib.parse import quote, unquote
 from weakref import WeakSet
 
+from hpack import NeverIndexedHeaderTuple
+
 from ..framework.errors import CaveauError, forget_traceback
 from ..framework.protobuf import Message
 from .http2 import Connection, Headers, Stream
@@ -183,5 +185,8 @@ def _request_headers(path: str, multiplex_id: str = "", call_id: str = "") -> He
         (b":method", b"POST"), (b":scheme", b"https"), (b":path", path.encode()), (b":authority", b"localhost"),
         (b"content-type", b"application/grpc"), (b"te", b"trailers"),
     ]  # fmt: skip
-    metadata = ((b"multiplex_id", multiplex_id), (_CALL_ID_HEADER, call_id))
-    return headers + [(name, value.encode()) for name, value in metadata if value]
+    if multiplex_id:
+        headers.append((b"multiplex_id", multiplex_id.encode()))
+    if call_id:  # each value is used once, and would only fill the header compression table
+        headers.append(NeverIndexedHeaderTuple(_CALL_ID_HEADER, call_id.encode()))
+    return headers
