@@ -128,21 +128,21 @@ class Listener(Protocol):
     """Receives a node's events on the event loop. The methods must not block or raise, and are all optional."""
 
     def on_leader_ready(self, term: int) -> None:
-        """Handle that this node has become the leader and has applied all entries of earlier terms."""
+        """Receive notice that this node leads and has applied all entries of earlier terms, so it can accept writes."""
         return
 
     def on_follower(self, term: int, leader: Server | None) -> None:
-        """Handle that this node has stopped leading, or that its leader or term has changed."""
+        """Receive notice that this node has stopped leading, or that its leader or term has changed."""
 
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
-        """Handle applied entries from another leader, which changed ``keys``. None means any key, after a snapshot or
-        restore."""
+        """Receive notice that entries which were not proposed here have changed ``keys``. None means any key, after a
+        snapshot or restore."""
         return
 
     def on_configuration_change(self, configuration: Configuration) -> None:
-        """Handle a new latest configuration, which may not be committed yet."""
+        """Receive the new latest configuration, which may not be committed yet."""
         return
 
     def on_failure(self, reason: str) -> None:
-        """Handle that this node has stopped, because its disk failed, its log diverged or it was removed. After a full
-        disk it may resume, and other events follow."""
+        """Receive notice that this node has stopped, because its disk failed, its log diverged or it was removed. After
+        a full disk it may resume, and other events follow."""

@@ -26,12 +26,14 @@ class EventDispatcher:
         self.ready_or_failed.clear()
 
     def on_leader_ready(self, term: int) -> None:
+        """Mark the node as a ready leader, and forward the event."""
         self.is_ready_leader = True
         self.ready_or_failed.set()
         for listener in self.listeners:
             listener.on_leader_ready(term)
 
     def on_follower(self, term: int, leader: Server | None) -> None:
+        """Mark the node as not leading, and forward the event."""
         self.is_ready_leader = False
         for listener in self.listeners:
             listener.on_follower(term, leader)
@@ -47,6 +49,7 @@ class EventDispatcher:
             listener.on_configuration_change(configuration)
 
     def on_failure(self, reason: str) -> None:
+        """Mark the node as not leading, release a waiting ``Driver.open``, and forward the event."""
         self.is_ready_leader = False
         self.ready_or_failed.set()
         for listener in self.listeners:

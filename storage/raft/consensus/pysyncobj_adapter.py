@@ -55,6 +55,7 @@ class PySyncObjAdapter:
         self._transport.report_connection(_Node(_NO_PEER))
 
     def _record_role(self, old_state: int, new_state: int) -> None:
+        """Update ``role`` when PySyncObj reports a change of its state."""
         self.role = _ROLE_BY_STATE[new_state]
 
     @property

@@ -262,12 +262,14 @@ class SqliteStateMachine:
 
     @property
     def _writer(self) -> Writer:
+        """The writer of the current file. Raises StoreError if the state machine is not open."""
         if self._open_writer is None:
             raise StoreError(f"{self._path}: the state is not open")
         return self._open_writer
 
     @property
     def _overlay(self) -> Overlay:
+        """The buffered table. Raises StoreError if the state machine is not open."""
         if self.table is None:
             raise StoreError(f"{self._path}: the state is not open")
         return self.table

@@ -7,7 +7,6 @@ to commit 8a6bddb close the connection instead.
 
 from __future__ import annotations
 
-from operator import attrgetter
 from typing import Any, get_origin, get_type_hints
 
 import msgpack
@@ -30,17 +29,17 @@ class _WireFormat:
         """``wire_names`` maps each attribute to its key on the wire, in the order in which they are sent."""
         self.message_class = message_class
         self.wire_type = wire_type
-        # The first value only reserves the place of the type, and makes the getter return a tuple for a single field.
-        self._keys = ("type", *wire_names.values())
-        self._get_values = attrgetter("__class__", *wire_names)
+        self._wire_names = tuple(wire_names.items())
         self._fields = [
             (wire_names[attribute], get_origin(annotation) or annotation)
             for attribute, annotation in get_type_hints(message_class).items()
         ]
 
     def to_map(self, message: Message) -> dict[str, object]:
-        wire_map = dict(zip(self._keys, self._get_values(message), strict=True))
-        wire_map["type"] = self.wire_type
+        """Convert a message to the map that is sent."""
+        wire_map: dict[str, object] = {"type": self.wire_type}
+        for attribute, wire_name in self._wire_names:
+            wire_map[wire_name] = getattr(message, attribute)
         return wire_map
 
     def from_map(self, wire_map: dict[str, Any]) -> Message:

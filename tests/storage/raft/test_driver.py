@@ -137,7 +137,7 @@ async def test_a_single_node_resumes_when_its_disk_has_space(tmp_path: Path, mon
     monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
     acknowledged = set()
     async with opened(tmp_path) as node:
-        for limit in (4 << 20, 5 << 20):  # also when it has run full before
+        for limit in (4 << 20, 5 << 20):  # a second time, after a recovery
             with file_size_limit(limit):
                 for i in range(40):
                     try:
@@ -477,7 +477,7 @@ async def test_a_leader_does_not_wait_for_its_own_disk_if_the_others_are_quicker
                 await leader.propose({"k": b"meanwhile"})
             assert leader.is_leader
             assert leader.table.get("k") == b"meanwhile"
-            # If the process ended now, the node would still have a log that reaches as far as its state.
+            # If the process crashed now, the node would still have a log that reaches as far as its state.
             await asyncio.to_thread(shutil.copytree, tmp_path / "a", tmp_path / "copy")
             assert (await asyncio.to_thread(inspect, tmp_path / "copy")).applied < leader.last_applied
         finally:
@@ -539,7 +539,7 @@ async def test_reads_do_not_wait_for_a_disk_that_writes(tmp_path: Path, monkeypa
                     assert node.table.get("k") == b"v"
             assert not write.done()
             await until(lambda: leader.disk_is_busy)
-            monkeypatch.setattr(Table, "get", None)  # on the event loop, which may not wait for what is not in memory
+            monkeypatch.setattr(Table, "get", None)  # the event loop must not read the file while the disk is busy
             assert await RaftStore(leader).get("k") == b"v"
             monkeypatch.undo()
         finally:

@@ -25,17 +25,17 @@ from caveau.framework.errors import StoreError
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.transport.tls import TlsTransport
 
-def make_context(side, folder, name):
+def make_context(side, directory, name):
     context = ssl.SSLContext(side)
     context.check_hostname, context.verify_mode = False, ssl.CERT_REQUIRED
-    context.load_verify_locations(folder / "ca.pem")
-    context.load_cert_chain(folder / f"{name}.pem", folder / f"{name}.key")
+    context.load_verify_locations(directory / "ca.pem")
+    context.load_cert_chain(directory / f"{name}.pem", directory / f"{name}.key")
     return context
 
-async def main(folder, name, port, generation):
-    folder = Path(folder)
-    sides = [make_context(side, folder, name) for side in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER)]
-    node = Driver(name, folder / name, TlsTransport(*sides, ("127.0.0.1", int(port))))
+async def main(directory, name, port, generation):
+    directory = Path(directory)
+    sides = [make_context(side, directory, name) for side in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER)]
+    node = Driver(name, directory / name, TlsTransport(*sides, ("127.0.0.1", int(port))))
     await node.open()
 
     async def write(writer):

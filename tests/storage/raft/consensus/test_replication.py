@@ -25,7 +25,7 @@ from .node import Node, append_requests, append_responses, entry, make_configura
 
 
 def follower(last=5, commit=3):
-    """A node that has the entries up to ``last_index`` from ``b``, the leader of term 1."""
+    """A node that has the entries up to ``last`` from ``b``, the leader of term 1."""
     node = Node()
     node.receive_append(*(entry(index) for index in range(2, last + 1)), prev=1, prev_term=0, term=1, commit=commit)
     node.run_cycle()
@@ -33,7 +33,7 @@ def follower(last=5, commit=3):
 
 
 def leader(last=20):
-    """The leader of term 2, whose first own entry is ``last_index``. No follower has responded yet."""
+    """The leader of term 2, whose first own entry is ``last``. No follower has responded yet."""
     node = follower(last - 1, commit=last - 1)
     node.win_election()
     return node
