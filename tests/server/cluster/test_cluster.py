@@ -312,18 +312,18 @@ async def test_certificates_are_renewed_and_connections_stay(tmp_path):
         old = a.cluster.tls.credentials
         await a.cluster.tend()
         assert a.cluster.tls.credentials is old
-        links = {node: list(found) for node, found in a.store.transport._links.items()}
+        links = {node: list(found) for node, found in a.store.transport._connections.items()}
         for member in (a, b):
             member.clock.advance(17 * 3600)
             await member.cluster.tend()
         assert a.cluster.tls.credentials is not old
         assert a.cluster.tls.credentials.ends > old.ends
         await a.cluster.write({"some/key": b"1"})
-        assert {node: list(found) for node, found in a.store.transport._links.items()} == links
+        assert {node: list(found) for node, found in a.store.transport._connections.items()} == links
         for found in links.values():  # and new ones use the new certificates
             for link in found:
                 link.close()
-        await until(lambda: set(a.store.transport._links.get("b", ())) - set(links["b"]))
+        await until(lambda: set(a.store.transport._connections.get("b", ())) - set(links["b"]))
         await until(lambda: all(peer.connected for peer in engine.status.peers))
         await a.cluster.write({"some/key": b"2"})
 
@@ -397,7 +397,7 @@ async def test_a_certificate_from_when_the_clock_was_ahead_is_replaced(tmp_path)
         await b.cluster.renew()
         b.clock.now = right
         await b.cluster.tend()
-        old = list(a.store.transport._links["b"])
+        old = list(a.store.transport._connections["b"])
         for link in old:
             link.close()
-        await until(lambda: not set(a.store.transport._links.get("b", old)) & set(old))
+        await until(lambda: not set(a.store.transport._connections.get("b", old)) & set(old))

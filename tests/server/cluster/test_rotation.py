@@ -22,14 +22,14 @@ def fingerprints(*nodes: Member) -> set[str]:
 
 async def connect_anew(*nodes: Member) -> None:
     """Every connection of the log is made again, with what the nodes show and believe now."""
-    old = {link for node in nodes for links in node.store.transport._links.values() for link in links}
+    old = {link for node in nodes for links in node.store.transport._connections.values() for link in links}
     for node in nodes:
-        for links in list(node.store.transport._links.values()):
+        for links in list(node.store.transport._connections.values()):
             for link in links:
                 link.close()
 
     def again() -> bool:
-        found = [links for node in nodes for links in node.store.transport._links.values()]
+        found = [links for node in nodes for links in node.store.transport._connections.values()]
         return sum(map(len, found)) >= len(nodes) * (len(nodes) - 1) and not any(
             link in old for links in found for link in links
         )
@@ -76,10 +76,10 @@ async def test_all_nodes_go_over_to_another_authority_and_connections_stay(tmp_p
         assert a.cluster.rotation.authority.follows  # its time has not come
 
         a.clock.advance(3601)
-        links = {link for found in a.store.transport._links.values() for link in found}
+        links = {link for found in a.store.transport._connections.values() for link in found}
         await outlive(a, b, c)
         # One more may have come: two nodes can dial each other at the same moment.
-        assert links <= {link for found in a.store.transport._links.values() for link in found}
+        assert links <= {link for found in a.store.transport._connections.values() for link in found}
         stale = TlsContexts((HELLO,))
         await stale.use(replace(before, authority=a.cluster.rotation.authority.pem))
         host, port = a.cluster.address.rsplit(":", 1)
