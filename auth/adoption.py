@@ -1,6 +1,6 @@
-"""How auth methods take over entries of Vault and OpenBao: roles, users and configurations, which are JSON.
+"""Helpers that migrate the JSON entries of Vault and OpenBao auth methods: roles, users and configurations.
 
-Most settings have the same name and form there and here, so ``adopt_entry`` needs to be told only the exceptions.
+Most settings have the same name and format in Caveau, so callers of ``adopt_entry`` only list the exceptions.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _OLDER = {
     "policies": ("policies", "Policies"),
     "ttl": ("ttl", "TTL"),
 }
-"""Token settings that older versions stored without the prefix ``token_``, and how methods have spelled them."""
+"""Token settings that older versions stored without the ``token_`` prefix, with each auth method's spelling."""
 _COMMON = {*TokenSettings.__slots__, *(spelling for spellings in _OLDER.values() for spelling in spellings)}
 
 
@@ -47,28 +47,28 @@ async def adopt_entry(
     can_be_empty: Collection[str] = (),
     convert: Callable[[Any], Mapping[str, Any]] = lambda _: NOTHING,
 ) -> None:
-    """Store what an entry of the old server describes, if there is one, as a record of the type ``kind``.
+    """Migrate the entry at ``key`` on the old server, if it exists, to a record of the type ``kind``.
 
-    ``path``: its path in the API, if that is not the key. ``new_key``: where it is stored here, if not at the same key.
-    ``renamed``: names of settings here, by those of the old server. ``durations``: settings that the old server has in
-    nanoseconds. ``ignored``: those without a meaning here. ``can_be_empty``: texts that are not the default if they are
-    empty. ``convert``: returns the settings that have another form.
+    ``path`` is its API path and ``new_key`` its new storage key; both default to ``key``. ``renamed`` maps old setting
+    names to new ones. ``durations`` are the settings that the old server stores in nanoseconds, and ``ignored`` those
+    that have no meaning in Caveau. ``can_be_empty`` are string settings for which an empty value does not select the
+    default. ``convert`` takes the old entry and returns the settings whose format differs.
     """
     path = path or key
     with reported(new, path):
         stored = old.json(key)
         if stored is None:
             return
-        names, given = {each.name for each in fields(kind)} - {"settings"}, dict[str, Any]()
+        names, values = {field.name for field in fields(kind)} - {"settings"}, dict[str, Any]()
         for old_name, value in stored.items():
             name = renamed.get(old_name, old_name)
             if name in names and value is not None and (value != "" or name in can_be_empty):
-                given[name] = seconds(value) if name in durations else value
+                values[name] = seconds(value) if name in durations else value
         if issubclass(kind, StoredRole):
-            given["settings"] = token_settings(stored)
-        record = kind(**tuples({**given, **convert(stored)}))
-        known = {old_name for old_name in stored if renamed.get(old_name, old_name) in names}
-        report_unknown(new, path, stored, {*known, *_COMMON, *ignored})
+            values["settings"] = token_settings(stored)
+        record = kind(**tuples({**values, **convert(stored)}))
+        recognized = {old_name for old_name in stored if renamed.get(old_name, old_name) in names}
+        report_unknown(new, path, stored, {*recognized, *_COMMON, *ignored})
         await report_mistakes(new, path, record)
         await new.put(new_key or key, record.dump())
 
@@ -77,37 +77,41 @@ async def adopt_members(
     old: OldMount, new: NewMount, kind: str, *, spelled: Callable[[str], str] = str.lower, groups: bool = False,
     names: bool = False,
 ) -> None:  # fmt: skip
-    """Take over the policies of users (``kind`` is ``user``) or groups. ``spelled`` converts a name to the one under
-    which it is stored. ``groups`` and ``names``: whether the groups and the name as it was written are stored too."""
-    known = set[str]()
+    """Migrate the policy mappings of users or groups (``kind`` is ``user`` or ``group``).
+
+    ``normalize`` converts a name to its storage form. ``groups`` also stores the group memberships, and ``names`` also
+    stores the name in its original case.
+    """
+    seen = set[str]()
     for key in old.keys(f"{kind}/"):
         name = key.removeprefix(f"{kind}/")
         with reported(new, f"{kind}s/{name}"):
-            if spelled(name) in known:
+            if spelled(name) in seen:
                 raise InvalidRequest("another name differs from it only in upper and lower case")
-            known.add(spelled(name))
+            seen.add(spelled(name))
             stored = old.json(key)
-            more: dict[str, Any] = {"groups": sorted(set(stored.get("Groups") or ()))} if groups else {}
-            more |= {"name": name} if names else {}
-            await new.put(f"{kind}/{spelled(name)}", member(stored.get("Policies") or (), **more))
+            extra_fields: dict[str, Any] = {"groups": sorted(set(stored.get("Groups") or ()))} if groups else {}
+            extra_fields |= {"name": name} if names else {}
+            await new.put(f"{kind}/{spelled(name)}", member(stored.get("Policies") or (), **extra_fields))
 
 
 async def report_mistakes(new: NewMount, path: str, record: Settings) -> None:
-    """Tell the operator if this server would not accept a record from a user today. It is taken over all the same."""
+    """Report to the operator if a record fails validation. The record is migrated regardless."""
     try:
-        await asyncio.to_thread(record.check)  # some read files
+        await asyncio.to_thread(record.check)  # Some checks read files.
     except CaveauError as error:
         new.leave(path, f"it is taken over, but must be corrected: {error}")
 
 
 def token_settings(old: Mapping[str, Any]) -> TokenSettings:
-    """Return the ``token_*`` settings of an entry. The older names count where the new ones are empty."""
-    given = {name: value for name in TokenSettings.__slots__ if (value := old.get(name))}
-    kind, older = given.pop("token_type", 0), list[str]()
+    """Return the ``token_*`` settings of an entry, falling back to the legacy names where the new ones are empty."""
+    values = {name: value for name in TokenSettings.__slots__ if (value := old.get(name))}
+    stored_type, legacy_names = values.pop("token_type", 0), list[str]()
     for name, spellings in _OLDER.items():
         if value := next(filter(None, map(old.get, spellings)), None):
-            given.setdefault(f"token_{name}", value)
-            older.append(name)
-    given |= {name: seconds(given[name]) for name in _DURATIONS if name in given}
-    text = _TOKEN_TYPES[kind] if isinstance(kind, int) else kind  # Vault before 1.2 stored the name
-    return TokenSettings(**tuples(given), token_type=text.removeprefix("default-"), old_names=tuple(older))
+            values.setdefault(f"token_{name}", value)
+            legacy_names.append(name)
+    values |= {name: seconds(values[name]) for name in _DURATIONS if name in values}
+    # Vault before 1.2 stored the name
+    type_name = _TOKEN_TYPES[stored_type] if isinstance(stored_type, int) else stored_type
+    return TokenSettings(**tuples(values), token_type=type_name.removeprefix("default-"), old_names=tuple(legacy_names))

@@ -27,15 +27,17 @@ from ..framework.wire import ANY_CASE
 from .roles import StoredRole
 
 _API = "https://api.github.com/"
-_PAGE, _PAGES = 100, 20  # entries per page, and the maximum number of pages
-_LONGEST = 4 << 20  # maximum size of a response, in bytes
-_EVERYBODY = "default"  # all users get the policies of this team
+_PAGE, _PAGES = 100, 20
+_LONGEST = 4 << 20
+_EVERYBODY = "default"  # Every user gets the policies of this team.
 _TOKEN = re.compile(r"[\w.\-]{1,512}", re.ASCII)
 
 
 class _Retries(Retries):
-    """GitHub also answers 403 if it gets too many requests. It may ban clients that come back before the time that it
-    names, or within a minute if it names none (docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api).
+    """Retry policy for GitHub, which returns 403 as well as 429 when it rate limits a client.
+
+    GitHub may ban clients that retry before ``Retry-After``, or within a minute if that header is absent
+    (docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api).
     """
 
     def is_temporary(self, status: int, body: bytes) -> bool:
@@ -55,7 +57,7 @@ class MapName(Params):
 
     @property
     def place(self) -> str:
-        """Where its policies are stored."""
+        """The storage key of the team's or user's policies."""
         return _place(self.kind, self.key)
 
 
@@ -69,14 +71,14 @@ class LoginParams(Params):
 
 @dataclass(frozen=True, slots=True)
 class Config(StoredRole):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     organization: Annotated[str, Field("Name of the organization that users must belong to.")] = ""
     organization_id: Annotated[int, Field("Its id. If it is missing, GitHub is asked for it.")] = 0
     base_url: Annotated[str, Field("URL of the API of a GitHub Enterprise Server.")] = ""
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is missing or wrong."""
+        """Raise InvalidRequest if a setting is missing or invalid."""
         if not self.organization:
             raise InvalidRequest("organization is a required parameter")
         if self.base_url:
@@ -101,10 +103,10 @@ class Github(ShownConfig[Config]):
 
     @update("config", external=True)
     async def write_config(self, req: Request, p: ConfigParams) -> None:
-        """Set which organization may log in. A change affects only the settings in the request."""
+        """Configure the organization whose members may log in. Settings that are omitted keep their values."""
         config = (await self.config(req.storage) or Config()).changed(p, req.data)
-        moved = {"organization", "base_url"} & p.given  # other servers have other ids
-        if not config.organization_id or (moved and "organization_id" not in p.given):
+        changed = {"organization", "base_url"} & p.given  # The ID is specific to the organization and the server.
+        if not config.organization_id or (changed and "organization_id" not in p.given):
             try:
                 config = await self._identified(config)
             except (LoginRefused, ServiceUnreachable) as error:
@@ -120,28 +122,28 @@ class Github(ShownConfig[Config]):
 
     @read("map/{kind}")
     async def read_names(self, req: Request, p: MapPage) -> dict[str, Any]:
-        """List the teams or users that have policies, like LIST. If there are none, the answer is an empty object."""
+        """List the teams or users that have policies, like LIST. Returns an empty object if there are none."""
         names = await req.storage.list(_folder(p.kind), p.after, max(p.limit, 0))
         return {"keys": names} if names else {}
 
     @read("map/{kind}/{key}")
     async def read_map(self, req: Request, p: MapName) -> dict[str, Any]:
-        """Show the policies of a team or user, or an empty object if there are none."""
+        """Read the policies of a team or user. Returns an empty object if there are none."""
         raw = await req.storage.get(p.place)
-        # Vault does not answer 404 here either, and Terraform's provider crashes if it gets one. It would replace the
-        # user at each run if the name were not spelled as it asks for it.
+        # Vault does not return 404 here either, and the Terraform provider crashes on one. The provider would also
+        # replace the user on every run if the name were not returned in the case it requested.
         policies = [] if raw is None else orjson.loads(raw)
-        # With an empty value, the provider would find a policy without a name.
+        # The provider would parse an empty value as a policy with an empty name.
         return {} if raw is None else {"key": p.key} | ({"value": ",".join(policies)} if policies else {})
 
     @update("map/{kind}/{key}")
     async def write_map(self, req: Request, p: MapParams) -> None:
-        """Set the policies of a team or user. The team "default" stands for every member."""
+        """Set the policies of a team or user. The team "default" applies to every member."""
         req.storage.put(p.place, orjson.dumps(p.value))
 
     @delete("map/{kind}/{key}", loses="nothing")
     async def delete_map(self, req: Request, p: MapName) -> None:
-        """Delete the policies of a team or user. Tokens from earlier logins keep them until they expire."""
+        """Delete the policies of a team or user. Existing tokens keep them until they expire."""
         req.storage.delete(p.place)
 
     @update("login", auth=False)
@@ -153,30 +155,33 @@ class Github(ShownConfig[Config]):
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         current = await self._verified(req, auth.internal["token"])
-        names = {name.lower() for name in current.policies}  # as in tokens
+        names = {name.lower() for name in current.policies}  # Tokens store policy names in lowercase.
         if names - {"default"} != set(auth.policies) - {"default"}:
             raise InvalidRequest("policies do not match")
         return current
 
     async def _verified(self, req: Request, token: str) -> Auth:
-        """Return the login of the user who owns ``token``. Raises InvalidRequest and LoginRefused."""
+        """Authenticate a personal access token with GitHub, and return the ``Auth`` with the user's mapped policies.
+
+        Raises LoginRefused if the login is denied, and InvalidRequest if the auth method is not configured.
+        """
         config = await self.config(req.storage)
         if config is None:
             raise InvalidRequest("configuration has not been set")
         if not config.settings.allows(req.remote_address):
             raise LoginRefused("the configuration does not allow logins from this address")
-        if not config.organization_id:  # old versions of Vault did not store it
+        if not config.organization_id:  # Old versions of Vault did not store it.
             config = await self._identified(config)
         with _reading():
             user = str((await self._ask(config, "user", token))["login"])
-            if not any(each["id"] == config.organization_id for each in await self._pages(config, "user/orgs", token)):
+            if not any(item["id"] == config.organization_id for item in await self._pages(config, "user/orgs", token)):
                 raise LoginRefused(f"{user} is not a member of {config.organization}")
             teams = [
-                each
-                for each in await self._pages(config, "user/teams", token)
-                if each["organization"]["id"] == config.organization_id
+                item
+                for item in await self._pages(config, "user/teams", token)
+                if item["organization"]["id"] == config.organization_id
             ]
-            groups = {str(each[name]) for each in teams for name in ("name", "slug")}
+            groups = {str(item[name]) for item in teams for name in ("name", "slug")}
         policies = set(config.settings.token_policies)
         for key in {*(_place("teams", name) for name in (_EVERYBODY, *groups)), _place("users", user)}:
             policies.update(orjson.loads(await req.storage.get(key) or b"[]"))
@@ -187,24 +192,31 @@ class Github(ShownConfig[Config]):
         return replace(auth, policies=sorted(policies), group_aliases=sorted(groups))
 
     async def _identified(self, config: Config) -> Config:
-        """Return the configuration with the organization's id. Raises LoginRefused and ServiceUnreachable."""
+        """Look up the organization ID and return the configuration with it set.
+
+        Raises LoginRefused or ServiceUnreachable if the lookup fails.
+        """
         with _reading():
-            found = await self._ask(config, f"orgs/{quote(config.organization, safe='')}", "")
-            return replace(config, organization_id=int(found["id"]))
+            organization = await self._ask(config, f"orgs/{quote(config.organization, safe='')}", "")
+            return replace(config, organization_id=int(organization["id"]))
 
     async def _pages(self, config: Config, path: str, token: str) -> list[Any]:
-        """Fetch all pages of a list. Raises LoginRefused and ServiceUnreachable."""
-        found: list[Any] = []
+        """Fetch all pages of a list. Raises LoginRefused or ServiceUnreachable on failure."""
+        items: list[Any] = []
         for page in range(1, _PAGES + 1):
-            number = f"&page={page}" if page > 1 else ""  # the first has none in Vault, and in mocks made for it
-            entries = await self._ask(config, f"{path}?per_page={_PAGE}{number}", token)
-            found += entries
+            # Vault omits it for the first page, and mocks expect that.
+            page_param = f"&page={page}" if page > 1 else ""
+            entries = await self._ask(config, f"{path}?per_page={_PAGE}{page_param}", token)
+            items += entries
             if len(entries) < _PAGE:
                 break
-        return found
+        return items
 
     async def _ask(self, config: Config, path: str, token: str) -> Any:
-        """Send a GET request and return the decoded JSON. Raises LoginRefused and ServiceUnreachable."""
+        """Send a GET request to GitHub and return the decoded JSON.
+
+        Raises ServiceUnreachable for temporary failures, and LoginRefused for other error responses.
+        """
         headers = {"Accept": "application/vnd.github+json", "User-Agent": "caveau"}
         if token:
             headers["Authorization"] = f"Bearer {token}"
@@ -213,23 +225,23 @@ class Github(ShownConfig[Config]):
                 "GET", f"{(config.base_url or _API).rstrip('/')}/{path}", headers=headers, max_body_bytes=_LONGEST,
                 retries=_Retries,
             )  # fmt: skip
-            answer = orjson.loads(response.body)
+            body = orjson.loads(response.body)
         except TransportError as error:
             raise ServiceUnreachable("GitHub", f"GitHub cannot be reached: {error}") from None
         except orjson.JSONDecodeError:
             raise ServiceUnreachable("GitHub", "GitHub did not answer with JSON") from None
         if response.status != 200:
-            reason = answer.get("message") if isinstance(answer, dict) else ""
+            reason = body.get("message") if isinstance(body, dict) else ""
             problem = f"GitHub answered {response.status}: {reason or 'no reason given'}"
             if response.status >= 500 or _Retries(0).is_temporary(response.status, response.body):
                 raise ServiceUnreachable("GitHub", problem)
             raise LoginRefused(problem)
-        return answer
+        return body
 
 
 @contextmanager
 def _reading() -> Iterator[None]:
-    """Raise LoginRefused if an answer does not have the form that GitHub documents."""
+    """Convert errors from reading a malformed GitHub response into LoginRefused."""
     try:
         yield
     except (KeyError, TypeError, ValueError):

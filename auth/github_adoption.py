@@ -1,4 +1,4 @@
-"""Takes over the configuration, and the policies of teams and users, of Vault and OpenBao."""
+"""Migrates the configuration and the team and user policy maps of the ``github`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     for key in old.keys(_MAPS):
         name = key.removeprefix(_MAPS)  # teams/NAME or users/NAME
         with reported(new, f"map/{name}"):
-            policies = old.json(key).get("value") or ""  # Terraform writes none for those without policies
+            policies = old.json(key).get("value") or ""  # Terraform omits the value if there are no policies.
             await new.put(name.lower(), orjson.dumps(COMMA_STRINGS.parse(policies)))

@@ -1,5 +1,4 @@
-"""Users and groups with policies, for auth methods whose users are known to another server: ``users/NAME`` and
-``groups/NAME``."""
+"""Policy mappings (``users/NAME`` and ``groups/NAME``) for auth methods whose users live on an external server."""
 
 from __future__ import annotations
 
@@ -19,33 +18,37 @@ from ..framework.wire import ANY_CASE
 
 _LONGEST_NAME, _LONGEST_PASSWORD = 255, 1024
 _IGNORED = frozenset("\u034f\u1806\u180b\u180c\u180d\ufffc") | frozenset(map(chr, range(0xFE00, 0xFE10)))
-"""What directories ignore in names (RFC 4518 section 2.2), besides control characters."""
+"""Characters that LDAP directories ignore in names (RFC 4518 section 2.2), in addition to control characters."""
 
 
 def normal_name(username: str) -> str:
-    """Return the spelling of a name under which a user is known here and asked for elsewhere. Many servers accept
-    others too, such as in wide letters. With each of them, a user could otherwise get a new entity, for which nothing
-    applies that was set for the old one."""
-    if len(username) > _LONGEST_NAME:  # ``can_ask`` refuses it, and normalizing could take long
+    """Return the canonical form of a username (NFKC, with whitespace collapsed), which is stored and sent upstream.
+
+    Many servers also accept variants such as full-width letters. Without normalization, each variant would create a new
+    entity, to which nothing configured for the original entity applies.
+    """
+    if len(username) > _LONGEST_NAME:  # ``is_safe_to_forward`` rejects it anyway, and normalizing could be slow.
         return username
     return " ".join(unicodedata.normalize("NFKC", username).split())
 
 
 def can_ask(username: str, password: str) -> bool:
-    """Return whether another server can be asked about a name and a password. It is not asked about names with control
-    characters or others that it may ignore, or about text that has no UTF-8 encoding: JSON can also contain single
-    surrogates."""
+    """Return whether a username and password may be sent to an external server for verification.
+
+    Rejects empty or overlong values, names with control characters or others that the server may ignore, and lone
+    surrogates, which JSON allows but UTF-8 cannot encode.
+    """
     return (
         0 < len(username) <= _LONGEST_NAME
-        and not any(unicodedata.category(each)[0] == "C" or each in _IGNORED for each in username)
+        and not any(unicodedata.category(char)[0] == "C" or char in _IGNORED for char in username)
         and 0 < len(password) <= _LONGEST_PASSWORD
-        and not any("\ud800" <= each <= "\udfff" for each in password)
+        and not any("\ud800" <= char <= "\udfff" for char in password)
     )
 
 
-def member(policies: Iterable[str], **more: Any) -> bytes:
-    """Return what is stored about a user or group."""
-    return orjson.dumps({"policies": sorted({policy.lower() for policy in policies})} | more)
+def member(policies: Iterable[str], **extra_fields: Any) -> bytes:
+    """Serialize the policies and any extra fields of a user or group for storage."""
+    return orjson.dumps({"policies": sorted({policy.lower() for policy in policies})} | extra_fields)
 
 
 class Name(Params):
@@ -64,7 +67,7 @@ class UserParams(PolicyParams):
 
 
 class Users(Engine):
-    """The routes of users, except the one that writes a user."""
+    """Endpoints to list, read and delete users. Subclasses add the one that writes a user."""
 
     async def spelling(self, storage: ReadView) -> Callable[[str], str]:
         """Return the function that converts a name to the one under which it is stored."""
@@ -72,40 +75,43 @@ class Users(Engine):
 
     @list_("users")
     async def list_users(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the users that have policies of their own."""
+        """List the users that have a policy mapping."""
         return await listed_whole(req, "user/", p)
 
     @read("users/{name:some}")
     async def read_user(self, req: Request, p: Name) -> dict[str, Any]:
-        """Show what is stored about a user."""
+        """Read the policy mapping of a user."""
         return await self._shown(req, "user", p)
 
     @delete("users/{name:some}", loses="nothing")
     async def delete_user(self, req: Request, p: Name) -> None:
-        """Delete the policies of a user, who can still log in."""
+        """Delete the policy mapping of a user. The user can still log in."""
         req.storage.delete(f"user/{(await self.spelling(req.storage))(p.name)}")
 
     async def found(self, storage: ReadView, kind: str, name: str) -> dict[str, Any] | None:
-        """Return what is stored about a user or group."""
+        """Return the stored mapping of a user or group (``kind`` is ``user`` or ``group``), or None."""
         raw = await storage.get(f"{kind}/{(await self.spelling(storage))(name)}")
-        found: dict[str, Any] | None = None if raw is None else orjson.loads(raw)
-        return found
+        mapping: dict[str, Any] | None = None if raw is None else orjson.loads(raw)
+        return mapping
 
-    async def keep_member(self, req: Request, kind: str, p: PolicyParams, **more: Any) -> None:
+    async def keep_member(self, req: Request, kind: str, p: PolicyParams, **extra_fields: Any) -> None:
+        """Store the policies and any extra fields of a user or group under its normalized name."""
         name = (await self.spelling(req.storage))(p.name)
-        req.storage.put(f"{kind}/{name}", member(p.policies, **more))
+        req.storage.put(f"{kind}/{name}", member(p.policies, **extra_fields))
 
     async def _shown(self, req: Request, kind: str, p: Name) -> dict[str, Any]:
+        """Return the stored mapping of a user or group. Raises NotFound if there is none."""
         return existing(await self.found(req.storage, kind, p.name))
 
 
 class Members(Users):
-    """The routes of users and groups."""
+    """Endpoints for user and group mappings."""
 
     @update("users/{name:some}")
     async def write_user(self, req: Request, p: UserParams) -> None:
-        """Set the policies and groups of a user, who need not exist yet."""
-        await self.keep_member(req, "user", p, groups=sorted(set(p.groups)))  # as written: Terraform compares them
+        """Set the policies and groups of a user. The user need not exist yet."""
+        # Group names keep their case, because Terraform compares them.
+        await self.keep_member(req, "user", p, groups=sorted(set(p.groups)))
 
     @list_("groups")
     async def list_groups(self, req: Request, p: PageParams) -> dict[str, Any]:
@@ -114,7 +120,7 @@ class Members(Users):
 
     @read("groups/{name:some}")
     async def read_group(self, req: Request, p: Name) -> dict[str, Any]:
-        """Show the policies of a group."""
+        """Read the policies of a group."""
         return await self._shown(req, "group", p)
 
     @update("groups/{name:some}")
@@ -128,10 +134,12 @@ class Members(Users):
         req.storage.delete(f"group/{(await self.spelling(req.storage))(p.name)}")
 
     async def granted(self, storage: ReadView, username: str, groups: Iterable[str]) -> tuple[list[str], list[str]]:
-        """Return the policies and the names of all groups of a user. ``groups``: those that the other server knows."""
-        spelled = await self.spelling(storage)
+        """Return a user's policies and group names, combining the external server's ``groups`` with the local
+        mappings.
+        """
+        normalize = await self.spelling(storage)
         user = await self.found(storage, "user", username) or {"policies": [], "groups": []}
-        names = sorted({spelled(group) for group in (*groups, *user["groups"])})
+        names = sorted({normalize(group) for group in (*groups, *user["groups"])})
         policies = set(user["policies"])
         for name in names:
             policies.update((await self.found(storage, "group", name) or {"policies": ()})["policies"])

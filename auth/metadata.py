@@ -1,4 +1,6 @@
-"""Settings that select the metadata of a login, such as ``iam_metadata``. The token and the entity alias get it."""
+"""Settings such as ``iam_metadata``, which select the login metadata that is added to the token and the entity
+alias.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,9 @@ _DEFAULT = "default"
 
 @dataclass(frozen=True, slots=True)
 class Selectable:
-    """The metadata that a setting can select. ``usual``: what it selects by default."""
+    """The metadata fields that a setting can select: ``default_fields`` by default, and ``optional_fields`` on
+    request.
+    """
 
     setting: str
     usual: tuple[str, ...]
@@ -25,16 +29,16 @@ class Selectable:
         return Wire("slice", COMMA_STRINGS.schema, self._parse, list)
 
     def _parse(self, raw: Any) -> list[str]:
-        """Return the selected names. ``default`` stands for the usual ones. Raises InvalidRequest."""
-        found: list[str] = []
+        """Return the selected field names, expanding ``default``. Raises InvalidRequest for an unknown field."""
+        names: list[str] = []
         for name in COMMA_STRINGS.parse(raw):
             if name != _DEFAULT and name not in self.usual + self.more:
                 raise InvalidRequest(
                     f'{self.setting} "{name[:64]}" contains an unavailable field, please select from:'
                     f" {', '.join((_DEFAULT, *self.usual, *self.more))}"
                 )
-            found += self.usual if name == _DEFAULT else (name,)
-        return list(dict.fromkeys(found))
+            names += self.usual if name == _DEFAULT else (name,)
+        return list(dict.fromkeys(names))
 
 
 def select(values: Mapping[str, str], names: Sequence[str]) -> dict[str, str]:

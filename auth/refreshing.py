@@ -1,4 +1,4 @@
-"""Data of another service that is fetched again now and then, beside the logins that use it."""
+"""Background refresh of data that logins need from an external service, such as a JWKS or a CRL."""
 
 from __future__ import annotations
 
@@ -12,35 +12,41 @@ from ..framework.http_client import DEFAULT_TIMEOUT_SECONDS
 
 
 class Refreshing:
-    """Fetches the data of its owner, with all who need it waiting for the same attempt.
+    """Rate limits the refreshes of some data, and lets concurrent callers share one attempt.
 
-    A service that is slow or down holds up nobody who has old data: they wait for a moment, and from then on not at
-    all until the service answers again.
+    A slow or unavailable service does not block callers that have stale data. They wait briefly at first, and then not
+    at all until the service recovers.
     """
 
     def __init__(self, clock: Clock, pause: float, patience: float) -> None:
-        """``pause``: minimum number of seconds between two attempts. ``patience``: how many seconds logins wait that
-        can use the old data."""
+        """Create a refresher that waits ``min_interval`` seconds between attempts.
+
+        Callers with stale data wait at most ``max_wait`` seconds for an attempt.
+        """
         self._clock, self._pause, self._patience = clock, pause, patience
         self._tried = 0.0
-        self._slow = False  # whether the last attempt has failed or took long
+        self._slow = False  # Whether the last attempt failed or exceeded ``max_wait``.
         self._task: asyncio.Task[str] | None = None
 
     async def close(self) -> None:
         await tasks.end(self._task)
 
     async def refresh(self, fetch: Callable[[], Awaitable[None]], *, usable: bool, needed: bool = False) -> str:
-        """Fetch the data, and return the reason if that has failed. ``fetch`` raises CaveauError then. ``usable``:
-        whether there is old data; attempts then pause. ``needed``: wait for the end of the attempt all the same."""
+        """Start or join a refresh. Return the error message if it failed, and otherwise an empty string.
+
+        ``fetch`` raises CaveauError on failure. ``usable`` means that stale data exists, so the rate limit and
+        ``max_wait`` apply. With ``needed``, the caller waits for the attempt to finish regardless.
+        """
         if self._task is None or self._task.done():
-            if usable and abs(self._clock.time() - self._tried) <= self._pause:  # the clock may have been put back
+            # abs(), because the clock may have been set back.
+            if usable and abs(self._clock.time() - self._tried) <= self._pause:
                 return ""
             self._tried = self._clock.time()
             self._task = asyncio.create_task(self._attempt(fetch), name="fetch data for logins again")
-        task, waits = self._task, needed or not usable
-        if self._slow and not waits:
+        task, must_wait = self._task, needed or not usable
+        if self._slow and not must_wait:
             return ""
-        await asyncio.wait({task}, timeout=None if waits else self._patience)
+        await asyncio.wait({task}, timeout=None if must_wait else self._patience)
         if not task.done():
             self._slow = True
             return ""

@@ -1,17 +1,19 @@
-"""Base classes for the roles of auth methods. They store, show and change roles, and renew the tokens of their logins.
+"""Base classes that store, read and update the roles of auth methods, and renew the tokens issued for them.
 
-@dataclass(frozen=True, slots=True)
-class Role(StoredRole):
-    audience: Annotated[str, Field("Audience that tokens must have.")] = ""
+Example::
 
-class RoleParams(RoleName, TokenParams, fields_of=Role): ...
+    @dataclass(frozen=True, slots=True)
+    class Role(StoredRole):
+        audience: Annotated[str, Field("Audience that tokens must have.")] = ""
 
-class Roles(StoredRoles[Role]):
-    stored = Role
+    class RoleParams(RoleName, TokenParams, fields_of=Role): ...
 
-    @update("role/{name}", exists="role_exists")
-    async def write_role(self, req: Request, p: RoleParams) -> None:
-        await self.change(req, p)
+    class Roles(StoredRoles[Role]):
+        stored = Role
+
+        @update("role/{name}", exists="role_exists")
+        async def write_role(self, req: Request, p: RoleParams) -> None:
+            await self.upsert_role(req, p)
 """
 
 from __future__ import annotations
@@ -40,11 +42,11 @@ _REMEMBERED = 1000
 
 @dataclass(frozen=True, slots=True)
 class StoredRole(Settings):
-    """A role with the token settings. Subclasses add their own settings."""
+    """A stored role with token settings. Subclasses add their own settings."""
 
     settings: TokenSettings = TokenSettings()
     never_empty: ClassVar[Collection[str]] = ()
-    """Settings for which an empty text stands for the default. Terraform sends it for those that are not set."""
+    """Settings for which an empty string selects the default. Terraform sends one for settings that are not set."""
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -56,9 +58,9 @@ class StoredRole(Settings):
 
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
         assert isinstance(p, TokenParams)
-        given = {name: getattr(p, name) for name in p.given & self.specs().keys()}
-        given |= {name: getattr(type(self)(), name) for name in self.never_empty if given.get(name) == ""}
-        role = replace(self, **given, settings=self.settings.changed(p, data))
+        updates = {name: getattr(p, name) for name in p.given & self.specs().keys()}
+        updates |= {name: getattr(type(self)(), name) for name in self.never_empty if updates.get(name) == ""}
+        role = replace(self, **updates, settings=self.settings.changed(p, data))
         role.check()
         return role
 
@@ -71,7 +73,7 @@ class RoleName(Params):
 
 
 class StoredRoles(Generic[R], Engine):
-    """The routes of roles, except the one that writes a role: its parameters depend on the auth method."""
+    """Endpoints to list, read and delete roles. Subclasses add the write endpoint, whose parameters vary by method."""
 
     stored: ClassVar[type[StoredRole]]
     _roles: ClassVar[Memo[Any]]
@@ -86,7 +88,7 @@ class StoredRoles(Generic[R], Engine):
         return None if raw is None else self._roles(f"{self.context.uuid}/{name}", raw)
 
     async def role_behind(self, storage: ReadView, auth: Auth) -> R:
-        """Return the role whose login created a token. Raises InvalidRequest if the role was deleted."""
+        """Return the role that a token was issued for. Raises InvalidRequest if the role has been deleted."""
         role = await self.role(storage, auth.internal.get("role", ""))
         if role is None:
             raise InvalidRequest("the role of this token has been deleted; it cannot be renewed")
@@ -96,7 +98,7 @@ class StoredRoles(Generic[R], Engine):
         return (await self.role_behind(req.storage, auth)).settings.renewed(auth, whatever_policies=True)
 
     async def change(self, req: Request, p: Any) -> R:
-        """Create the role ``p.name``, or change it, and return it. Raises InvalidRequest."""
+        """Create or update the role ``p.name`` and return it. Raises InvalidRequest if the result is invalid."""
         old: R = await self.role(req.storage, p.name) or cast("R", self.stored())
         role = old.changed(p, req.data)
         req.storage.put(f"role/{p.name}", role.dump())
@@ -112,10 +114,10 @@ class StoredRoles(Generic[R], Engine):
 
     @read("role/{name}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show a role."""
+        """Read a role."""
         return existing(await self.role(req.storage, p.name)).wire()
 
     @delete("role/{name}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:
-        """Delete a role. Tokens from earlier logins remain valid, but cannot be renewed."""
+        """Delete a role. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"role/{p.name}")

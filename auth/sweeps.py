@@ -1,4 +1,4 @@
-"""Removal of expired entries, in the background."""
+"""Background removal of expired entries (tidy operations)."""
 
 from __future__ import annotations
 
@@ -13,15 +13,18 @@ _SECONDS = 3600
 
 
 class Sweeper:
-    """Runs what removes expired entries and returns their number. ``what``: names the entries in the log."""
+    """Runs one background tidy task at a time. A task returns how many entries it removed.
 
-    def __init__(self, context: Context, what: str) -> None:
-        self._context, self._what = context, what
+    ``description`` names the entries in log messages.
+    """
+
+    def __init__(self, context: Context, description: str) -> None:
+        self._context, self._what = context, description
         self._next = context.clock.time() + _SECONDS
         self.task: asyncio.Task[None] | None = None
 
     def begin(self, work: Callable[[], Awaitable[int]]) -> bool:
-        """Start ``work`` in the background. Returns False if that is already in progress."""
+        """Start ``work`` in the background. Return False if a sweep is already running."""
         if self.task is not None and not self.task.done():
             return False
         self._next = self._context.clock.time() + _SECONDS
@@ -29,7 +32,7 @@ class Sweeper:
         return True
 
     def begin_if_due(self, work: Callable[[], Awaitable[int]]) -> None:
-        """Start ``work`` if the last time was an hour ago."""
+        """Start ``work`` if at least an hour has passed since the last sweep started."""
         if self._context.clock.time() >= self._next:
             self.begin(work)
 
@@ -37,10 +40,10 @@ class Sweeper:
         await tasks.end(self.task)
 
     async def _run(self, work: Callable[[], Awaitable[int]]) -> None:
-        point = self._context.mount_point
+        mount_point = self._context.mount_point
         try:
             removed = await work()
         except Exception:
-            _log.exception("some %s of %s could not be tidied; the server will try again", self._what, point)
+            _log.exception("some %s of %s could not be tidied; the server will try again", self._what, mount_point)
         else:
-            _log.info("tidied %d %s of %s", removed, self._what, point)
+            _log.info("tidied %d %s of %s", removed, self._what, mount_point)

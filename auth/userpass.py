@@ -1,4 +1,4 @@
-"""The ``userpass`` auth method: logins with names and passwords that this server stores."""
+"""The ``userpass`` auth method: login with a username and password stored on this server."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from ..framework.wire import LOWER_NAME
 from .roles import StoredRole
 
 _COST = 10
-_MOST_COST = 16  # a hash takes some seconds; each step doubles the time
+_MOST_COST = 16  # At this cost a hash takes several seconds, and each increment doubles the time.
 _HASH = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}")
-_LONGEST_PASSWORD = 72  # bytes
-_NOBODY = b"$2b$10$EBl2SLv.Kv875K0mEdZU2eq5vUAxM0TbEPzZje9SaGt5erXCeVqaG"  # hash of a password that nobody knows
+_LONGEST_PASSWORD = 72
+_NOBODY = b"$2b$10$EBl2SLv.Kv875K0mEdZU2eq5vUAxM0TbEPzZje9SaGt5erXCeVqaG"  # Hash of an unknown password.
 _WRONG = "invalid username or password"
 
 
@@ -65,7 +65,7 @@ class PolicyParams(Username, TokenParams, old=("policies",)):
 
 @dataclass(frozen=True, slots=True)
 class User(StoredRole):
-    """A user as stored: a bcrypt hash, and the settings for the tokens. ``must_change``: see ``NewPassword``."""
+    """A stored user: a bcrypt hash and token settings. ``must_change`` is ``must_change_password`` in the API."""
 
     hash: str = field(default="", repr=False)
     must_change: bool = later_field(False, ignorable=True)
@@ -83,13 +83,13 @@ class Userpass(Engine):
 
     @read("users/{username}")
     async def read_user(self, req: Request, p: Username) -> dict[str, Any]:
-        """Show a user, but not the password."""
+        """Read a user, without the password."""
         user = existing(await self._user(req.storage, p.username))
         return user.wire() | _reminder(user)
 
     @update("users/{username}", exists="user_exists")
     async def write_user(self, req: Request, p: UserParams) -> None:
-        """Create or change a user. A change affects only the settings in the request."""
+        """Create or update a user. Settings that are omitted keep their values."""
         user = await self._user(req.storage, p.username)
         if user is None and self.context.system is not None:
             self.context.system.user_created(req.storage, p.username)
@@ -104,7 +104,7 @@ class Userpass(Engine):
 
     @delete("users/{username}", loses="details")
     async def delete_user(self, req: Request, p: Username) -> None:
-        """Delete a user. Tokens from earlier logins remain valid, but cannot be renewed."""
+        """Delete a user. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"user/{p.username}")
 
     @update("users/{username}/password")
@@ -115,8 +115,7 @@ class Userpass(Engine):
 
     @update("users/{username}/change-password", login="username")
     async def change_password(self, req: Request, p: OwnPassword) -> None:
-        """Change the password of a user, for users themselves: this needs the present one, and a wrong one counts as a
-        failed login.
+        """Change your own password. This requires the current password, and a wrong one counts as a failed login.
 
         The user's other sessions are revoked, unless keep_sessions is set.
         """
@@ -161,19 +160,25 @@ class Userpass(Engine):
         raw = await storage.get(f"user/{name}")
         return None if raw is None else self._decoded(f"{self.context.uuid}/{name}", raw)
 
-    async def _verified(self, req: Request, p: Password, wrong: str = _WRONG) -> User:
-        """The user with this name and password. Raises InvalidCredentials with the message ``wrong``."""
+    async def _verified(self, req: Request, p: Password, error_message: str = _WRONG) -> User:
+        """Verify a username, password and client address, and return the user.
+
+        Raises InvalidCredentials with ``error_message`` if any of them is not accepted.
+        """
         if not p.password:
             raise InvalidRequest("missing password")
         user = await self._user(req.storage, p.username)
         if not await _matches(p.password, user.hash.encode() if user else _NOBODY) or user is None:
-            raise InvalidCredentials(wrong, known=user is not None)
+            raise InvalidCredentials(error_message, known=user is not None)
         if not user.settings.allows(req.remote_address):
-            # nobody at this address learns that the password is right
-            raise InvalidCredentials(wrong, known=True, reason=f"the user may not log in from {req.remote_address}")
+            # The error must not reveal to a disallowed address that the password is correct.
+            raise InvalidCredentials(
+                error_message, known=True, reason=f"the user may not log in from {req.remote_address}"
+            )
         return user
 
     async def _known(self, storage: ReadView, name: str) -> User:
+        """Return the user with this name. Raises NotFound if there is none."""
         user = await self._user(storage, name)
         if user is None:
             raise NotFound(MultipleErrors("username does not exist").args[0])
@@ -184,30 +189,34 @@ class Userpass(Engine):
 
 
 def _reminder(user: User) -> dict[str, Any]:
-    """What answers say about a password that has to be changed. Otherwise they are the same as Vault's."""
+    """Return the ``must_change_password`` response field if it is set, so that other responses match Vault's."""
     return {"must_change_password": True} if user.must_change else {}
 
 
 async def _with_password(user: User, p: NewPassword) -> User:
+    """Return the user with the hash of the new password and the requested ``must_change`` flag."""
     return replace(user, hash=await hash_of(p), must_change=p.must_change_password)
 
 
 @cache
 def _workers() -> ThreadPoolExecutor:
-    """Return the threads that calculate hashes, one per processor. More would be slower, and delay other work."""
+    """Return the bcrypt thread pool, with one thread per CPU. More threads would be slower and delay other work."""
     return ThreadPoolExecutor(os.cpu_count() or 1, "bcrypt")
 
 
 async def hash_of(p: NewPassword) -> str:
-    """Return the given hash, or the hash of the given password. Raises InvalidRequest."""
+    """Return the validated ``password_hash``, or a new bcrypt hash of ``password``.
+
+    Raises InvalidRequest unless exactly one of them is given and it is valid.
+    """
     if p.password and p.password_hash:
         raise InvalidRequest("only one of password or password_hash may be provided")
     if p.password_hash:
         hashed = _typed(p.password_hash)
-        found = _HASH.fullmatch(hashed)
-        if found is None or not 4 <= int(found[1]) <= 31:
+        match = _HASH.fullmatch(hashed)
+        if match is None or not 4 <= int(match[1]) <= 31:
             raise InvalidRequest("password_hash is not a valid bcrypt hash")
-        if int(found[1]) > _MOST_COST:
+        if int(match[1]) > _MOST_COST:
             raise InvalidRequest(f"password_hash has a cost over {_MOST_COST}: every login would take minutes")
         return hashed
     secret = _encoded(_typed(p.password))
@@ -215,25 +224,26 @@ async def hash_of(p: NewPassword) -> str:
         raise InvalidRequest("must provide either password or password_hash")
     if len(secret) > _LONGEST_PASSWORD:
         raise InvalidRequest(f"the password has more than {_LONGEST_PASSWORD} bytes, and bcrypt takes no more")
-    fresh = await asyncio.get_running_loop().run_in_executor(
+    new_hash = await asyncio.get_running_loop().run_in_executor(
         _workers(), lambda: bcrypt.hashpw(secret, bcrypt.gensalt(_COST))
     )
-    return fresh.decode()
+    return new_hash.decode()
 
 
 async def _matches(password: str, hashed: bytes) -> bool:
-    """Return whether ``password`` matches a hash. bcrypt only uses the first 72 bytes of a password.
+    """Return whether ``password`` matches a bcrypt hash, which covers only its first 72 bytes.
 
-    A hash from another system, or from an earlier version, may include a line end.
+    The password is tried with and without its trailing newline, since a hash from another system or an earlier version
+    may include it.
     """
-    tried = [_encoded(each)[:_LONGEST_PASSWORD] for each in dict.fromkeys((_typed(password), password))]
+    candidates = [_encoded(candidate)[:_LONGEST_PASSWORD] for candidate in dict.fromkeys((_typed(password), password))]
     return await asyncio.get_running_loop().run_in_executor(
-        _workers(), lambda: any(bcrypt.checkpw(each, hashed) for each in tried)
+        _workers(), lambda: any(bcrypt.checkpw(candidate, hashed) for candidate in candidates)
     )
 
 
 def _typed(password: str) -> str:
-    """Return the password, or its hash, without the line end of the file that it may have been read from."""
+    """Remove the trailing newline that a password or hash may have if it was read from a file."""
     return password.removesuffix("\n").removesuffix("\r")
 
 

@@ -1,4 +1,4 @@
-"""Takes over the users of Vault and OpenBao with their passwords, which are stored as bcrypt hashes there too."""
+"""Migrates ``userpass`` users from Vault and OpenBao, which also store passwords as bcrypt hashes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
         with reported(new, f"users/{name}"):
             user = old.json(key)
             hashed = b64decode(user.get("PasswordHash") or "").decode()
-            if not hashed:  # Vault 0.1 stored the password itself
+            if not hashed:  # Vault 0.1 stored the password in plaintext.
                 hashed = await hash_of(NewPassword(username=name, password=user.get("Password") or ""))
             await new.put(key, User(hash=hashed, settings=token_settings(user)).dump())
     await new.count("users", sum(1 for _ in old.keys("user/")), "user/")

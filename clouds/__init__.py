@@ -1,6 +1,6 @@
-"""Requests to AWS, Azure and Google Cloud, for everything that talks to them: engines, auth methods, seals, external
-keys and snapshots. Each cloud has a folder.
+"""Clients for AWS, Azure and Google Cloud, shared by secrets engines, auth methods, seals, external keys and snapshots.
 
-``own_credentials`` decides where the server's own credentials may be sent. ``rotated_secret`` replaces those of mounts,
-and ``eventual_consistency`` finds what a cloud shows late.
+Each cloud has a subpackage. ``server_credentials`` decides where the server's ambient credentials may be sent.
+``rotated_secret`` rotates the root credentials of mounts, and ``eventual_consistency`` cleans up objects that become
+visible late.
 """

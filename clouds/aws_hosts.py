@@ -1,7 +1,7 @@
-"""Amazon's own hosts, in all partitions of AWS (docs.aws.amazon.com/whitepapers/latest/aws-fault-isolation-boundaries).
+"""The host names of AWS services in all partitions.
 
-Customers have hosts in the same domains, such as those of EC2 and of load balancers. Only names that are listed here
-belong to the services themselves.
+Customers also control hosts in these domains, such as EC2 instances and load balancers. Only the names listed here
+belong to the services themselves. See docs.aws.amazon.com/whitepapers/latest/aws-fault-isolation-boundaries.
 """
 
 from __future__ import annotations
@@ -14,8 +14,11 @@ from ..framework.records import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """A part of AWS with its own accounts and regions. ``dual_stack``: the domain of hosts with IPv6 addresses, too.
-    ``home``: the region for which requests to IAM are signed. ``iam``: the host of IAM."""
+    """An AWS partition, which has its own accounts and regions.
+
+    ``dual_stack`` is the domain of the hosts that also support IPv6. ``home`` is the signing region for IAM requests,
+    and ``iam`` is the IAM host.
+    """
 
     regions: re.Pattern[str]
     domain: str
@@ -43,38 +46,42 @@ PARTITIONS = {
 
 
 def partition(name: str) -> Partition:
-    """Raises InvalidRequest if there is no such partition."""
+    """Return the partition with this name. Raises InvalidRequest if there is none."""
     if name not in PARTITIONS:
         raise InvalidRequest(f"{name[:64]!r} is not a partition of AWS")
     return PARTITIONS[name]
 
 
 def partition_of(region: str) -> str:
-    """Return the name of the partition with a region; by default ``aws``."""
-    return next((name for name, place in PARTITIONS.items() if place.regions.fullmatch(region)), "aws")
+    """Return the name of the partition that contains a region, or ``aws`` if none does."""
+    return next((name for name, candidate in PARTITIONS.items() if candidate.regions.fullmatch(region)), "aws")
 
 
 def regional_host(service: str, region: str, *, dual_stack: bool = False) -> str:
-    """Return the host of a service in a region. ``dual_stack``: the one that also has IPv6 addresses. Raises
-    InvalidRequest if there can be no such region."""
-    for each in PARTITIONS.values():
-        if each.regions.fullmatch(region):
-            return f"{service}.{region}.{each.dual_stack if dual_stack else each.domain}"
+    """Return the host of a service in a region. ``dual_stack`` selects the host that also supports IPv6.
+
+    Raises InvalidRequest if the region name is not valid in any partition.
+    """
+    for candidate in PARTITIONS.values():
+        if candidate.regions.fullmatch(region):
+            return f"{service}.{region}.{candidate.dual_stack if dual_stack else candidate.domain}"
     raise InvalidRequest(f"{region[:64]!r} is not a region of AWS")
 
 
 def sts_host(region: str) -> str:
     """Return the host of STS in a region, or the global one."""
-    home = region in ("", PARTITIONS["aws"].home)
-    return "sts.amazonaws.com" if home else f"sts.{region}.{PARTITIONS[partition_of(region)].domain}"
+    is_global = region in ("", PARTITIONS["aws"].home)
+    return "sts.amazonaws.com" if is_global else f"sts.{region}.{PARTITIONS[partition_of(region)].domain}"
 
 
 def is_host_of(service: str, host: str) -> bool:
-    """Return whether this is the name of one of Amazon's hosts for a service such as ``sts`` or ``sts|iam``, or of an
-    endpoint for it in a VPC (docs.aws.amazon.com/vpc/latest/privatelink/privatelink-access-aws-services.html)."""
-    for each in PARTITIONS.values():
-        regions, domains = each.regions.pattern, "|".join(map(re.escape, (each.domain, each.dual_stack)))
-        public = rf"({service})(-fips)?(\.({regions}|global|us-gov))?"  # the last two serve a whole partition
+    """Return whether ``host`` is an Amazon endpoint, public or in a VPC, for a service such as ``sts`` or ``sts|iam``.
+
+    See docs.aws.amazon.com/vpc/latest/privatelink/privatelink-access-aws-services.html.
+    """
+    for candidate in PARTITIONS.values():
+        regions, domains = candidate.regions.pattern, "|".join(map(re.escape, (candidate.domain, candidate.dual_stack)))
+        public = rf"({service})(-fips)?(\.({regions}|global|us-gov))?"  # The last two serve a whole partition.
         if re.fullmatch(rf"({public}|vpce-[0-9a-z-]+\.({service})\.{regions}\.vpce)\.({domains})", host):
             return True
     return False

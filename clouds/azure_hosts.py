@@ -1,4 +1,4 @@
-"""Microsoft's own hosts, in all clouds of Azure."""
+"""The host names of Microsoft's services in each Azure cloud."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from ..framework.records import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Cloud:
-    """``login``: the identity platform (Entra ID). ``management``: the Resource Manager. ``key_vault``: the domain of
-    key vaults."""
+    """The hosts of an Azure cloud.
+
+    ``login`` is the identity platform (Entra ID), ``management`` is Resource Manager, and ``key_vault`` is the domain
+    of key vaults.
+    """
 
     login: str
     management: str
@@ -32,7 +35,7 @@ _CLOUDS: Mapping[str, Cloud] = {
     "": PUBLIC, "AZUREPUBLICCLOUD": PUBLIC, "AZURECHINACLOUD": _CHINA,
     "AZUREUSGOVERNMENTCLOUD": _GOVERNMENT, "AZUREUSGOVERNMENT": _GOVERNMENT, "AZUREGOVERNMENTCLOUD": _GOVERNMENT,
 }  # fmt: skip
-"""By the names that Microsoft's libraries have or had for them."""
+"""The clouds, by their current and former names in Microsoft's SDKs."""
 
 OWN_URLS = frozenset(
     f"https://{host}" for cloud in _CLOUDS.values() for host in (cloud.login, cloud.management, cloud.graph)
@@ -43,14 +46,15 @@ KEY_VAULTS = frozenset(cloud.key_vault for cloud in _CLOUDS.values()) | {"manage
 
 
 def cloud(name: str) -> Cloud:
-    """Return the cloud that the setting ``environment`` names. Raises InvalidRequest."""
-    found = _CLOUDS.get(name.upper())
-    if found is None:
+    """Return the cloud named by the ``environment`` setting. Raises InvalidRequest if it is unknown."""
+    hosts = _CLOUDS.get(name.upper())
+    if hosts is None:
         raise InvalidRequest("environment must be AzurePublicCloud, AzureUSGovernmentCloud or AzureChinaCloud")
-    return found
+    return hosts
 
 
 def is_microsoft(url: str) -> bool:
+    """Return whether a URL belongs to an Azure service: Entra ID, Resource Manager, Graph or a key vault."""
     parts = urlsplit(url)
     if parts.scheme == "https" and parts.netloc.partition(".")[2] in KEY_VAULTS:
         return True

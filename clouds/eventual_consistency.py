@@ -1,5 +1,8 @@
-"""Clouds show new objects only after a while, sometimes after a minute or more. What was created a moment before it had
-to be deleted may therefore appear only after the attempt. So there is a second one."""
+"""Repeats the cleanup of recently created cloud objects.
+
+Cloud APIs are eventually consistent: a new object can stay invisible for a minute or more. An object that is deleted
+soon after its creation may therefore appear only after the attempt, so a second attempt is scheduled.
+"""
 
 from __future__ import annotations
 
@@ -13,15 +16,15 @@ from ..framework.messages import Intent, Lease, Request
 from ..framework.storage import View
 from ..framework.stored_record import from_stored
 
-_log = logging.getLogger("caveau.framework.second_look")  # users may have set its level
+_log = logging.getLogger("caveau.framework.second_look")  # Users may have configured this logger name.
 
 _FOLDER = "look/"
-_HIDDEN_SECONDS = 180.0  # after this time, everything is shown
+_HIDDEN_SECONDS = 180.0  # All new objects are assumed to be visible after this time.
 _AGAIN_SECONDS, _LONGEST_SECONDS = 600.0, 86400.0
 
 
 class EventuallyConsistent(Engine):
-    """Calls the ``@revoke`` and ``@recover`` methods for young objects a second time."""
+    """Repeats the ``@revoke`` and ``@recover`` handlers later for objects that may not have been visible yet."""
 
     async def revoke(self, req: Request, lease: Lease) -> None:
         await super().revoke(req, lease)
@@ -32,15 +35,18 @@ class EventuallyConsistent(Engine):
         self.look_again(req.storage, intent)
 
     def look_again(self, storage: View, intent: Intent) -> None:
-        """Schedule the second call, if what ``intent`` describes is young. Engines call this for what they have deleted
-        without a lease."""
-        when = intent.time + _HIDDEN_SECONDS
-        if self.clock.time() < when:
+        """Schedule a second cleanup if the object that ``intent`` describes may not be visible yet.
+
+        Engines call this directly for objects that they delete without a lease.
+        """
+        visible_at = intent.time + _HIDDEN_SECONDS
+        if self.clock.time() < visible_at:
             key = _FOLDER + intent.id.replace("/", ".")
             storage.put(key, orjson.dumps([intent.kind, intent.details, intent.id, intent.time]))
-            self.system.schedule(storage, when, key)
+            self.system.schedule(storage, visible_at, key)
 
     async def due(self, storage: View, id: str) -> None:
+        """Run a scheduled second cleanup, retrying failures for up to a day. Other timers go to the base class."""
         if not id.startswith(_FOLDER):
             await super().due(storage, id)
             return

@@ -1,10 +1,10 @@
-"""The server's own credentials for clouds: those in its environment, and of its pod or machine.
+"""Restricts the use of the server's ambient cloud credentials: those of its environment, pod or machine.
 
-Engines and auth methods use them if their configuration has none. But everybody who may configure a mount decides where
-its requests go and what they are about. Therefore the server's own credentials go only to the cloud that they are for,
-and mounts outside the root namespace get them only if the operator allows it.
+Secrets engines and auth methods fall back to them if their configuration has none. But anyone who can configure a mount
+controls where its requests go and what they do. The ambient credentials are therefore sent only to the cloud that
+issued them, and mounts outside the root namespace can use them only if the operator allows it.
 
-The seals send them wherever the server's configuration says, because only its operator can change that.
+Seals may send them to any endpoint in the server's configuration, because only the operator can change that.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from .aws_hosts import is_host_of
 from .azure_hosts import is_microsoft
 
 ALLOWED_IN = "namespaces_with_server_credentials"
-"""The directive of the server's configuration with the namespaces whose mounts may use them."""
+"""The server setting that lists the namespaces whose mounts may use the ambient credentials."""
 
 ANYWHERE: Final = "anywhere"
 Permission = bool | Literal["anywhere"]
-"""Whether somebody may use them at all, and ANYWHERE for the seals."""
+"""Whether a caller may use the ambient credentials. ANYWHERE, for seals, also lifts the restriction on URLs."""
 
 
 def check_recipients(cloud: str, *urls: str, allowed: Permission) -> None:
-    """Raise InvalidRequest unless the server's own credentials for ``cloud`` may be used for requests to ``urls``.
+    """Raise InvalidRequest unless the server's ambient credentials for ``cloud`` may be used for requests to ``urls``.
 
-    ``allowed``: for a mount, ``Context.server_credentials``.
+    For a mount, ``allowed`` is ``Context.server_credentials``.
     """
     if allowed == ANYWHERE:
         return
@@ -47,14 +47,16 @@ def check_recipients(cloud: str, *urls: str, allowed: Permission) -> None:
 
 
 def _is_amazon(url: str) -> bool:
-    """Return whether AWS answers at this URL, perhaps through an endpoint in a VPC, or what the operator uses instead
-    (docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html)."""
-    given = {value.rstrip("/") for name, value in os.environ.items() if name.startswith("AWS_ENDPOINT_URL")}
-    return url.rstrip("/") in given or (url.startswith("https://") and is_host_of("sts|iam|ec2|kms", _host(url)))
+    """Return whether a URL is an AWS endpoint, public or in a VPC, or one that the operator set in the environment.
+
+    See docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html.
+    """
+    overrides = {value.rstrip("/") for name, value in os.environ.items() if name.startswith("AWS_ENDPOINT_URL")}
+    return url.rstrip("/") in overrides or (url.startswith("https://") and is_host_of("sts|iam|ec2|kms", _host(url)))
 
 
 def _is_azure(url: str) -> bool:
-    """Return whether Azure answers at this URL, or what the operator uses instead."""
+    """Return whether a URL is an Azure endpoint, or the authority host that the operator set in the environment."""
     return url.rstrip("/") == os.environ.get("AZURE_AUTHORITY_HOST", "").rstrip("/") or is_microsoft(url)
 
 

@@ -1,7 +1,8 @@
-"""Rotation of the secret with which a mount asks a cloud: on request, or at the times of its configuration.
+"""Rotates the root credentials with which a mount calls a cloud, on request or on a schedule.
 
-Clouds accept a new secret only after a while, such as Google after a minute or more
-(cloud.google.com/iam/docs/keys-create-delete). So the old one is used until the new one works, and is deleted then.
+Clouds accept a new secret only after a delay, which is a minute or more at Google
+(cloud.google.com/iam/docs/keys-create-delete). The old secret is therefore used until the new one works, and only then
+deleted.
 """
 
 from __future__ import annotations
@@ -22,36 +23,41 @@ from ..framework.stored_config import KEY, StoredConfig
 
 _log = logging.getLogger(__name__)
 
-_DUE, _PENDING = "rotation", "pending"  # what the server calls ``due`` with
-_RETRY_SECONDS = 60.0  # seconds until a new secret is tried, and between two attempts
+_DUE, _PENDING = "rotation", "pending"  # Timer IDs, which the server passes to ``due``.
+_RETRY_SECONDS = 60.0  # Delay before a new secret is first tried, and between retries.
 
 S = TypeVar("S", bound=AutomatedRotation)
 
 
 class RotatedSecret(StoredConfig[S]):
-    """``secret``: the settings with the identity and its secret, of which a rotation replaces the last one.
+    """Base class of mounts that rotate their cloud credentials.
 
-    ``pending``, below, describes a rotation. Only its methods know what is in it.
+    ``secret`` names the settings that hold the identity and, last, the secret to rotate. The ``pending`` parameters
+    describe a rotation in progress, in a format that the subclass defines.
     """
 
     secret: ClassVar[tuple[str, ...]]
 
     @abstractmethod
     async def rotate_secret(self) -> object:
-        """Replace the secret in the configuration that ``to_rotate`` returns, with ``store_new``. Raises
-        CaveauError."""
+        """Create a new secret for the configuration from ``config_for_rotation``, and pass it to ``store_pending``.
+
+        Raises CaveauError on failure.
+        """
 
     @abstractmethod
     def with_new_secret(self, config: S, pending: Mapping[str, Any]) -> S | None:
-        """Return the configuration with the new secret; None if it has neither the old nor the new one any more."""
+        """Return the configuration with the new secret, or None if it no longer has either the old or the new one."""
 
     @abstractmethod
     async def delete_old_secret(self, config: S, pending: Mapping[str, Any]) -> None:
-        """Delete the old secret, unless that has been done. This needs the new one, which ``config`` has. Raises
-        InvalidRequest, also if the cloud does not accept the new one yet."""
+        """Delete the old secret if it still exists, authenticating with the new one in ``config``.
+
+        Raises InvalidRequest on failure, including when the cloud does not accept the new secret yet.
+        """
 
     async def to_rotate(self, view: View) -> S:
-        """Return the configuration. Raises InvalidRequest if its secret cannot be replaced now."""
+        """Return the configuration. Raises InvalidRequest if it has no secret or a rotation is already pending."""
         config = await self.config(view)
         if config is None or not all(getattr(config, name) for name in self.secret):
             raise InvalidRequest(f"there is nothing to rotate: set {' and '.join(self.secret)} first")
@@ -59,13 +65,15 @@ class RotatedSecret(StoredConfig[S]):
         return config
 
     async def check_no_rotation(self, storage: ReadView) -> None:
-        """Raise InvalidRequest if another rotation has not ended."""
+        """Raise InvalidRequest if a rotation is still pending."""
         if await storage.get(_PENDING) is not None:
             raise InvalidRequest("the last rotation waits until the cloud accepts the new secret: try again later")
 
     async def store_new(self, old: S, pending: Mapping[str, Any], intent: Intent) -> None:
-        """Store a secret that the cloud has created to replace the one in ``old``. It is used as soon as the cloud
-        accepts it. Raises InvalidRequest."""
+        """Store a newly created secret as pending, settle ``intent``, and schedule the switch to the new secret.
+
+        Raises InvalidRequest if the credentials have changed since ``old`` was read.
+        """
 
         async def store(view: View) -> None:
             config = await self.to_rotate(view)
@@ -78,7 +86,7 @@ class RotatedSecret(StoredConfig[S]):
         await self.system.transact(store, settles=intent)
 
     def keep(self, storage: View, old: S, new: S) -> None:
-        """Store a configuration, and schedule the next rotation."""
+        """Store a configuration, and reschedule the next rotation if its time has changed."""
         if new.due != old.due:
             if old.due:
                 self.system.unschedule(storage, old.due, _DUE)
@@ -87,7 +95,7 @@ class RotatedSecret(StoredConfig[S]):
         storage.put(KEY, new.dump())
 
     def _rotated(self, config: S) -> S:
-        """Return a configuration whose secret is being replaced now, with the time of the next rotation."""
+        """Return the configuration with its rotation time advanced to the next one, if rotation is scheduled."""
         return replace(config, due=config.following(self.clock.time())) if config.due else config
 
     async def due(self, storage: View, id: str) -> None:
@@ -105,6 +113,9 @@ class RotatedSecret(StoredConfig[S]):
             self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, _DUE)
 
     async def _is_due(self, view: View) -> bool:
+        """Return whether a scheduled rotation should run now. If its window was missed, schedule the next one
+        instead.
+        """
         config, now = await self.config(view), self.clock.time()
         if config is None or not config.due or config.due > now:
             return False
@@ -115,7 +126,10 @@ class RotatedSecret(StoredConfig[S]):
         return True
 
     async def _use_new(self, storage: View, id: str) -> None:
-        """Begin to use the new secret, and delete the old one. ``id``: where the description of the rotation is."""
+        """Complete the pending rotation stored at ``id``: delete the old secret and switch to the new one.
+
+        Schedules a retry if the cloud does not accept the new secret yet.
+        """
         raw, config = await storage.get(id), await self.config(storage)
         if raw is None:
             return

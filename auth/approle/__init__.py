@@ -1,7 +1,7 @@
-"""The ``approle`` auth method: machines log in with the id of their role and with a secret id created for them.
+"""The ``approle`` auth method: machines log in with a role ID and a secret ID.
 
-``roles``: the roles. ``settings``: paths for single settings of a role. ``secret_ids``: creating, finding and
-destroying secret ids. ``login``: logging in. The docstring of each module describes the data that it stores.
+``roles`` manages roles, ``settings`` has the endpoints for individual role settings, ``secret_ids`` creates, looks up
+and destroys secret IDs, and ``login`` handles logins. Each module's docstring describes the data that it stores.
 """
 
 from .login import AppRole

@@ -1,7 +1,7 @@
-"""Takes over the roles of Vault and OpenBao with their role ids and secret ids.
+"""Migrates AppRole roles, with their role IDs and secret IDs, from Vault and OpenBao.
 
-The old server has roles at ``role/<name>``, and secret ids at ``secret_id/<hash of the role's name>/<hash>``. Both
-hashes are ``keyed_hash`` with the key of the role.
+The old server stores roles at ``role/<name>``, and secret IDs at ``secret_id/<hash of the role name>/<hash>``. Both
+hashes are ``keyed_hash`` with the role's HMAC key.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ _LOCAL = "secret_id_local/"
 
 
 async def adopt(engine: Roles, old: OldMount, new: NewMount) -> None:
+    """Migrate all roles and their secret IDs."""
     for key in old.keys("role/"):
         with reported(new, key):
             stored = old.json(key)
@@ -31,18 +32,21 @@ async def adopt(engine: Roles, old: OldMount, new: NewMount) -> None:
             await _adopt_secret_ids(old, new, role, f"{stored.get('secret_id_prefix') or 'secret_id/'}", name)
 
 
-async def _adopt_secret_ids(old: OldMount, new: NewMount, role: Role, folder: str, name: str) -> None:
-    folder += f"{keyed_hash(role.hmac_key, name)}/"
-    for key in old.keys(folder):
-        with reported(new, f"role/{role.name}/secret-id/{key.removeprefix(folder)}"):
+async def _adopt_secret_ids(old: OldMount, new: NewMount, role: Role, prefix: str, name: str) -> None:
+    """Migrate the secret IDs of a role, which the old server stores under ``prefix`` and the hash of ``name``."""
+    prefix += f"{keyed_hash(role.hmac_key, name)}/"
+    for key in old.keys(prefix):
+        with reported(new, f"role/{role.name}/secret-id/{key.removeprefix(prefix)}"):
             secret_id = _secret_id(old.json(key))
-            for each, value in entries(role, key.removeprefix(folder), secret_id).items():
-                await new.put(each, value)
+            for new_key, value in entries(role, key.removeprefix(prefix), secret_id).items():
+                await new.put(new_key, value)
 
 
 def _role(name: str, old: Mapping[str, Any]) -> Role:
-    older = old.get("bound_cidr_list") or ""  # a text, before it became a list
-    cidrs = old.get("secret_id_bound_cidrs") or old.get("bound_cidr_list_list") or [*filter(None, older.split(","))]
+    legacy_cidrs = old.get("bound_cidr_list") or ""  # A comma-separated string in old versions.
+    cidrs = (
+        old.get("secret_id_bound_cidrs") or old.get("bound_cidr_list_list") or [*filter(None, legacy_cidrs.split(","))]
+    )
     return Role(
         name=name,
         role_id=old["role_id"],
@@ -58,7 +62,7 @@ def _role(name: str, old: Mapping[str, Any]) -> Role:
 
 
 def _written_name(old: OldMount, role: Role) -> str:
-    """Return the name of a role as it was written when it was created. Old versions used this in the hash."""
+    """Return the role name in the case it was created with. Old versions hashed this form."""
     salted = (old.get("salt") or b"") + role.role_id.encode()
     index = old.json(f"role_id/{hashlib.sha256(salted).hexdigest()}") or {}
     return str(index.get("name") or role.name)

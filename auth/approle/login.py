@@ -1,4 +1,4 @@
-"""Logins with AppRole, the renewal of their tokens, and the removal of expired secret ids."""
+"""AppRole login, token renewal, and the removal of expired secret IDs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class LoginParams(Params):
 
 
 class AppRole(RoleSettings, SecretIds):
-    """Log in with the id of a role and a secret id."""
+    """Authenticate with a role ID and a secret ID."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -33,7 +33,7 @@ class AppRole(RoleSettings, SecretIds):
 
     @update("login", auth=False, login="role_id")
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in."""
+        """Log in with a role ID and, if the role requires one, a secret ID."""
         if not p.role_id:
             raise InvalidRequest("missing role_id")
         storage = req.storage
@@ -42,11 +42,11 @@ class AppRole(RoleSettings, SecretIds):
             raise InvalidCredentials(_WRONG, known=False)
         if role.secret_id_bound_cidrs and not address_in(req.remote_address, role.secret_id_bound_cidrs):
             raise InvalidRequest(f'source address "{req.remote_address}" unauthorized by CIDR restrictions on the role')
-        meta, bound = {"role_name": role.name}, tuple[str, ...]()
+        meta, token_cidrs = {"role_name": role.name}, tuple[str, ...]()
         if role.bind_secret_id:
             if not p.secret_id:
                 raise InvalidRequest("missing secret_id")
-            meta, bound = await self._use(req, role, p.secret_id)
+            meta, token_cidrs = await self._use(req, role, p.secret_id)
         auth = role.settings.auth(
             req.remote_address,
             meta=meta,
@@ -54,10 +54,11 @@ class AppRole(RoleSettings, SecretIds):
             alias_meta=meta,
             internal={"role_name": role.name},
         )
-        if bound:
-            # the role may have got other addresses since the secret id was created, or bind tokens to those of logins
-            auth.bound_cidrs = common(bound, [each for each in auth.bound_cidrs if each] or bound)
-            if not auth.bound_cidrs:  # which would allow all addresses
+        if token_cidrs:
+            # The role's CIDRs may have changed since the secret ID was created, or the role may bind tokens to the
+            # login address, so only the intersection is allowed.
+            auth.bound_cidrs = common(token_cidrs, [cidr for cidr in auth.bound_cidrs if cidr] or token_cidrs)
+            if not auth.bound_cidrs:  # An empty list would allow all addresses.
                 raise InvalidRequest("the secret ID has token_bound_cidrs outside the addresses that the role allows")
         self.sweeper.begin_if_due(self._sweep)
         return Response(auth=auth)
@@ -66,23 +67,26 @@ class AppRole(RoleSettings, SecretIds):
         role = await self.role_of(req.storage, p.role_id)
         return "" if role is None else role.name
 
-    async def _use(self, req: Request, role: Role, text: str) -> tuple[dict[str, str], tuple[str, ...]]:
-        """Count one use of a secret id. Returns the metadata of the new token, and the addresses that may use it."""
-        hashed = await self.hash_of(req.storage, role, text)
-        found = await self.secret_id(req.storage, role, hashed)
-        if found is None:
+    async def _use(self, req: Request, role: Role, secret_id: str) -> tuple[dict[str, str], tuple[str, ...]]:
+        """Validate a secret ID and consume one use. Return the metadata and the bound CIDRs for the new token.
+
+        Raises InvalidCredentials if the secret ID is unknown, has expired, or does not allow the client's address.
+        """
+        hashed = await self.hash_of(req.storage, role, secret_id)
+        entry = await self.secret_id(req.storage, role, hashed)
+        if entry is None:
             raise InvalidCredentials(_WRONG, known=True)
-        if found.cidr_list and not address_in(req.remote_address, found.cidr_list):
-            # Nobody at this address learns that the secret id is right. It does not count: otherwise, one machine that
-            # has moved would lock out all others with this role.
+        if entry.cidr_list and not address_in(req.remote_address, entry.cidr_list):
+            # The error does not reveal that the secret ID is valid. The failure does not count towards lockout;
+            # otherwise one machine that changed its address would lock out all others that use this role.
             reason = f"the secret ID does not allow logins from {req.remote_address}"
             raise InvalidCredentials(_WRONG, known=True, reason=reason, counts=False)
-        if found.num_uses == 1:
+        if entry.num_uses == 1:
             await self.forget(req.storage, role.uid, hashed)
-        elif found.num_uses:
-            left = replace(found, num_uses=found.num_uses - 1, updated=self.clock.time())
-            req.storage.put(f"secret/{role.uid}/{hashed}", to_stored(left))
-        return {**found.metadata, "role_name": role.name}, found.token_bound_cidrs
+        elif entry.num_uses:
+            updated = replace(entry, num_uses=entry.num_uses - 1, updated=self.clock.time())
+            req.storage.put(f"secret/{role.uid}/{hashed}", to_stored(updated))
+        return {**entry.metadata, "role_name": role.name}, entry.token_bound_cidrs
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         role = await self.role(req.storage, auth.internal.get("role_name", ""))
@@ -92,13 +96,14 @@ class AppRole(RoleSettings, SecretIds):
 
     @update("tidy/secret-id", writes=False, node="active")
     async def tidy(self, req: Request, p: NoParams) -> Response:
-        """Remove expired secret ids, in the background."""
+        """Remove expired secret IDs in the background."""
         return tidying(self.sweeper.begin(self._sweep))
 
     async def cleanup(self) -> None:
         await self.sweeper.close()
 
     async def _sweep(self) -> int:
+        """Delete all secret IDs that have expired or whose role was deleted, in batches. Return the count."""
         system = self.context.system
         assert system is not None
         removed = 0
@@ -108,22 +113,22 @@ class AppRole(RoleSettings, SecretIds):
         return removed
 
     async def _sweep_ended(self, storage: View) -> int:
-        """Delete some expired secret ids. Returns their number."""
-        limit = f"{int(self.clock.time() * 1000):012x}"
-        due = [name for name in await storage.list("end/", limit=_SWEEP_BATCH) if name[:12] <= limit]
-        for name in due:
+        """Delete one batch of expired secret IDs and return its size."""
+        cutoff = f"{int(self.clock.time() * 1000):012x}"
+        expired = [name for name in await storage.list("end/", limit=_SWEEP_BATCH) if name[:12] <= cutoff]
+        for name in expired:
             _, uid, hashed = name.split(".")
             await self.forget(storage, uid, hashed)
             storage.delete(f"end/{name}")
-        return len(due)
+        return len(expired)
 
     async def _sweep_gone(self, storage: View) -> int:
-        """Delete some secret ids of deleted roles. Returns 0 when there are none left."""
+        """Delete one batch of secret IDs that belong to a deleted role. Return 0 when no deleted roles remain."""
         for uid in await storage.list("gone/", limit=1):
-            left = await storage.list(f"secret/{uid}/", limit=_SWEEP_BATCH)
-            for hashed in left:
+            hashes = await storage.list(f"secret/{uid}/", limit=_SWEEP_BATCH)
+            for hashed in hashes:
                 await self.forget(storage, uid, hashed)
-            if len(left) < _SWEEP_BATCH:
+            if len(hashes) < _SWEEP_BATCH:
                 storage.delete(f"gone/{uid}")
-            return len(left) or 1
+            return len(hashes) or 1
         return 0

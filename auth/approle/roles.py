@@ -1,11 +1,11 @@
-"""The roles of AppRole.
+"""AppRole roles.
 
-``role/<name>`` stores a role, and ``role-id/<hash of its role id>`` its name. The data of its secret ids is below
-``secret/<uid>/``, ``accessor/<uid>/`` and ``end/``. Each new role gets its own uid, so old secret ids stay invalid when
-a deleted role is created again. ``gone/<uid>`` marks a deleted role whose data still has to be removed.
+``role/<name>`` stores a role, and ``role-id/<hash of the role ID>`` stores its name. Its secret IDs are stored under
+``secret/<uid>/``, ``accessor/<uid>/`` and ``end/``. Each new role gets a new uid, so old secret IDs stay invalid when a
+deleted role is recreated. ``gone/<uid>`` marks a deleted role whose data still has to be removed.
 
-Roles from a server of Vault or OpenBao have an ``hmac_key``: their secret ids are known only by the hashes of that
-server, so new ones get such hashes too.
+Roles migrated from Vault or OpenBao have an ``hmac_key``. Only the old server's hashes of their secret IDs are
+available, so their new secret IDs are hashed the same way.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME, SECONDS
 from ..roles import StoredRole
 
-LONGEST_ID = 4096  # the longest role id or secret id that clients can choose, in characters
-_REMEMBERED = 1000  # roles
+LONGEST_ID = 4096  # For custom role IDs and secret IDs, in characters.
+_REMEMBERED = 1000
 _NO_USE = {"default-service": "service", "default-batch": "batch"}
 
 
@@ -43,7 +43,7 @@ class RolePage(RoleName, PageParams):
 
 @dataclass(frozen=True, slots=True)
 class Role(StoredRole):
-    """A role as stored. ``uid`` is part of the keys of its data. Times are in seconds."""
+    """A stored role. ``uid`` is part of the storage keys of its secret IDs. Durations are in seconds."""
 
     name: str = ""
     role_id: str = ""
@@ -78,7 +78,7 @@ class RoleParams(RoleIdParams, TokenParams, fields_of=Role, old=("period", "poli
 
 
 class Roles(Engine):
-    """The routes of roles, and methods to find a role."""
+    """Role endpoints and role lookup."""
 
     _decoded = Memo(lambda key, raw: Role.load(raw), _REMEMBERED)
 
@@ -99,14 +99,17 @@ class Roles(Engine):
         return hashlib.blake2b(text.encode("utf-8", "surrogatepass"), key=self._salt, digest_size=20).hexdigest()
 
     async def role(self, storage: ReadView, name: str) -> Role | None:
+        """Return the role with this name, or None."""
         raw = await storage.get(f"role/{name}")
         return None if raw is None else self._decoded(f"{self.context.uuid}/{name}", raw)
 
     async def role_of(self, storage: ReadView, role_id: str) -> Role | None:
-        """Return the role with this role id. The id may end in a newline if the client read it from a file."""
-        hint = self._names.get(role_id)
-        if hint is not None:
-            role = await self.role(storage, hint)
+        """Return the role with this role ID, or None. A trailing newline is tolerated, since clients read IDs from
+        files.
+        """
+        cached_name = self._names.get(role_id)
+        if cached_name is not None:
+            role = await self.role(storage, cached_name)
             if role is not None and role.role_id == role_id:
                 return role
         name = await storage.get(f"role-id/{self.hash(role_id)}")
@@ -120,7 +123,10 @@ class Roles(Engine):
         return role
 
     async def put(self, storage: View, role: Role, old: Role | None = None) -> None:
-        """Store a new role, or one that replaces ``old``. Raises InvalidRequest."""
+        """Validate and store a role, replacing ``old`` if given, and update the role ID index.
+
+        Raises InvalidRequest if the role is invalid or its role ID is already in use.
+        """
         role.check()
         if old is None or role.role_id != old.role_id:
             index = f"role-id/{self.hash(role.role_id)}"
@@ -138,17 +144,17 @@ class Roles(Engine):
 
     @read("role/{role_name}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show a role."""
+        """Read a role."""
         return existing(await self.role(req.storage, p.role_name)).wire()
 
     @update("role/{role_name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or change a role. A change affects only the settings in the request."""
+        """Create or update a role. Settings that are omitted keep their values."""
         old, warnings = await self.role(req.storage, p.role_name), list[str]()
-        given = vars(p)
-        if kind := _NO_USE.get(given["token_type"]):
-            warnings.append(f"{given['token_type']} has no useful meaning; adjusting to {kind}")
-            given["token_type"] = kind
+        values = vars(p)
+        if token_type := _NO_USE.get(values["token_type"]):
+            warnings.append(f"{values['token_type']} has no useful meaning; adjusting to {token_type}")
+            values["token_type"] = token_type
         role = old or Role(name=p.role_name, role_id=str(uuid.uuid4()), uid=uuid.uuid4().hex)
         role = role.changed(p, req.data)
         if old is not None and role.local_secret_ids != old.local_secret_ids:
@@ -170,7 +176,7 @@ class Roles(Engine):
 
     @delete("role/{role_name}", loses="details")
     async def delete_role(self, req: Request, p: RoleName) -> None:
-        """Delete a role with all its secret ids. Tokens from earlier logins remain valid, but cannot be renewed."""
+        """Delete a role and all its secret IDs. Existing tokens remain valid, but cannot be renewed."""
         role = await self.role(req.storage, p.role_name)
         if role is None:
             return
@@ -179,9 +185,9 @@ class Roles(Engine):
         req.storage.put(f"gone/{role.uid}", b"", new=True)
 
 
-def check_id(text: str, what: str) -> None:
-    """Raise InvalidRequest unless ``text`` can be a role id or secret id."""
-    if not text:
-        raise InvalidRequest(f"{what} is empty")
-    if len(text) > LONGEST_ID:
-        raise InvalidRequest(f"{what} is longer than {LONGEST_ID} characters")
+def check_id(value: str, field_name: str) -> None:
+    """Raise InvalidRequest if a custom role ID or secret ID is empty or too long."""
+    if not value:
+        raise InvalidRequest(f"{field_name} is empty")
+    if len(value) > LONGEST_ID:
+        raise InvalidRequest(f"{field_name} is longer than {LONGEST_ID} characters")

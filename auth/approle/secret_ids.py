@@ -1,8 +1,8 @@
-"""Secret ids. A machine logs in with a secret id and the id of its role.
+"""AppRole secret IDs, which machines present together with a role ID.
 
-Only hashes of secret ids are stored. ``secret/<role's uid>/<hash>`` contains the properties of a secret id, and
-``accessor/<uid>/<accessor>`` its hash. ``end/<milliseconds, 12 hex digits>.<uid>.<hash>`` marks when it expires, so
-that it can be removed then.
+Only hashes of secret IDs are stored. ``secret/<role uid>/<hash>`` holds the properties of a secret ID, and
+``accessor/<uid>/<accessor>`` holds its hash. ``end/<milliseconds, 12 hex digits>.<uid>.<hash>`` is the expiry index,
+which is used to remove expired secret IDs.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from ...framework.wire import LIMITS, LINE, PAIRS, SECONDS, STRING, Wire
 from .roles import Role, RoleName, RolePage, Roles, check_id
 
 _METADATA = Wire("string", STRING.schema, PAIRS.parse, dict)  # documented as a string, but objects are accepted too
-_SHOWN = 10  # address blocks in an error
+_SHOWN = 10
 _NEVER = "0001-01-01T00:00:00Z"
 
 
@@ -57,7 +57,7 @@ class AccessorParams(RoleName):
 
 @dataclass(frozen=True, slots=True)
 class SecretId:
-    """The stored properties of a secret id. Times are in seconds since the epoch; ``ends`` 0: never."""
+    """The stored properties of a secret ID. Timestamps are Unix times; ``ends`` is the expiry, or 0 for none."""
 
     accessor: str
     created: float
@@ -70,6 +70,7 @@ class SecretId:
     token_bound_cidrs: tuple[str, ...] = ()
 
     def wire(self) -> dict[str, Any]:
+        """Return the properties as the API reports them."""
         return {
             "cidr_list": self.cidr_list,
             "creation_time": rfc3339(self.created),
@@ -91,13 +92,13 @@ def _decode(key: str, raw: bytes) -> SecretId:
 
 
 class SecretIds(Roles):
-    """The routes of secret ids, and methods to find and delete one."""
+    """Secret ID endpoints, lookup and deletion."""
 
     _secret_ids = Memo(_decode)
 
     @list_("role/{role_name}/secret-id")
     async def list_secret_ids(self, req: Request, p: RolePage) -> dict[str, Any]:
-        """List the accessors of a role's secret ids."""
+        """List the accessors of a role's secret IDs."""
         role = await self.role(req.storage, p.role_name)
         if role is None:
             raise NotFound(f'role "{p.role_name}" does not exist')
@@ -105,18 +106,21 @@ class SecretIds(Roles):
 
     @update("role/{role_name}/secret-id")
     async def make_secret_id(self, req: Request, p: NewSecretId) -> Response:
-        """Create a secret id for a role."""
+        """Generate a secret ID for a role."""
         return await self._make(req, p, str(uuid.uuid4()))
 
     @update("role/{role_name}/custom-secret-id")
     async def write_secret_id(self, req: Request, p: CustomSecretId) -> Response:
-        """Add a secret id chosen by the caller to a role."""
+        """Assign a custom secret ID to a role."""
         if not p.secret_id:
             raise InvalidRequest("missing secret_id")
         check_id(p.secret_id, "secret_id")
         return await self._make(req, p, p.secret_id)
 
-    async def _make(self, req: Request, p: NewSecretId, text: str) -> Response:
+    async def _make(self, req: Request, p: NewSecretId, secret_id: str) -> Response:
+        """Register ``secret_id`` for a role, after checking the requested uses, TTL and CIDRs against the role's
+        limits.
+        """
         role, now = await self.role(req.storage, p.role_name), self.clock.time()
         if role is None:
             raise NotFound(f'role "{p.role_name}" does not exist')
@@ -137,32 +141,32 @@ class SecretIds(Roles):
             ttl = min(ttl, self.context.system.max_ttl())
         _check_within(role.secret_id_bound_cidrs or (), check_cidrs(p.cidr_list))
         _check_within(role.settings.token_bound_cidrs, check_cidrs(p.token_bound_cidrs))
-        made = SecretId(
+        entry = SecretId(
             str(uuid.uuid4()), now, now, now + ttl if ttl else 0.0, ttl, uses, p.metadata,
             tuple(p.cidr_list), tuple(p.token_bound_cidrs),
         )  # fmt: skip
-        hashed = self._hash_in(role, text)
+        hashed = self._hash_in(role, secret_id)
         if await req.storage.get(f"secret/{role.uid}/{hashed}") is not None:
             raise MultipleErrors("failed to store secret_id: SecretID is already registered")
-        for key, value in entries(role, hashed, made).items():
+        for key, value in entries(role, hashed, entry).items():
             req.storage.put(key, value, new=True)
-        data = {"secret_id": text, "secret_id_accessor": made.accessor, "secret_id_num_uses": uses,
+        data = {"secret_id": secret_id, "secret_id_accessor": entry.accessor, "secret_id_num_uses": uses,
                 "secret_id_ttl": ttl}  # fmt: skip
-        return Response(data=data, accessor=made.accessor)
+        return Response(data=data, accessor=entry.accessor)
 
     @update("role/{role_name}/secret-id/lookup", writes=False)
     async def look_up_secret_id(self, req: Request, p: SecretIdParams) -> dict[str, Any] | None:
-        """Show the properties of a secret id."""
+        """Read the properties of a secret ID."""
         if not p.secret_id:
             raise InvalidRequest("missing secret_id")
         role = await self._owner(req, p)
-        found = await self.secret_id(req.storage, role, await self.hash_of(req.storage, role, p.secret_id))
-        return found.wire() if found else None
+        entry = await self.secret_id(req.storage, role, await self.hash_of(req.storage, role, p.secret_id))
+        return entry.wire() if entry else None
 
     @update("role/{role_name}/secret-id/destroy")
     @delete("role/{role_name}/secret-id/destroy")
     async def destroy_secret_id(self, req: Request, p: SecretIdParams) -> None:
-        """Destroy a secret id."""
+        """Destroy a secret ID."""
         if not p.secret_id:
             raise InvalidRequest("missing secret_id")
         role = await self._owner(req, p)
@@ -170,82 +174,88 @@ class SecretIds(Roles):
 
     @update("role/{role_name}/secret-id-accessor/lookup", writes=False)
     async def look_up_accessor(self, req: Request, p: AccessorParams) -> Any:
-        """Show the properties of the secret id with this accessor."""
+        """Read the properties of a secret ID by its accessor."""
         role, hashed = await self._of_accessor(req, p)
-        found = await self.secret_id(req.storage, role, hashed) if hashed else None
-        if found is None:
+        entry = await self.secret_id(req.storage, role, hashed) if hashed else None
+        if entry is None:
             return Response(data={"error": _no_accessor(p)}, status=404)
-        return found.wire()
+        return entry.wire()
 
     @update("role/{role_name}/secret-id-accessor/destroy")
     @delete("role/{role_name}/secret-id-accessor/destroy")
     async def destroy_accessor(self, req: Request, p: AccessorParams) -> None:
-        """Destroy the secret id with this accessor."""
+        """Destroy a secret ID by its accessor."""
         role, hashed = await self._of_accessor(req, p)
         if not hashed:
             raise NotFound(MultipleErrors(_no_accessor(p)).args[0])
         await self.forget(req.storage, role.uid, hashed)
 
     async def _owner(self, req: Request, p: RoleName) -> Role:
+        """Return the role named in the request. Raises NotFound if it does not exist."""
         role = await self.role(req.storage, p.role_name)
         if role is None:
             raise NotFound(MultipleErrors(f'role "{p.role_name}" does not exist').args[0])
         return role
 
     async def _of_accessor(self, req: Request, p: AccessorParams) -> tuple[Role, str]:
-        """Return the role, and the hash of the secret id. The hash is empty if there is no such accessor."""
+        """Return the role and the secret ID hash for an accessor. The hash is empty if the accessor does not exist."""
         if not p.secret_id_accessor:
             raise InvalidRequest("missing secret_id_accessor")
         role = await self._owner(req, p)
         raw = await req.storage.get(f"accessor/{role.uid}/{p.secret_id_accessor}")
         return role, (raw or b"").decode()
 
-    async def hash_of(self, storage: ReadView, role: Role, text: str) -> str:
-        """Return the hash of a secret id that a client has sent, perhaps with the newline of the file that has it."""
-        hashed = self._hash_in(role, text)
-        if text != text.strip() and await storage.get(f"secret/{role.uid}/{hashed}") is None:
-            return self._hash_in(role, text.strip())
+    async def hash_of(self, storage: ReadView, role: Role, secret_id: str) -> str:
+        """Return the storage hash of a secret ID sent by a client.
+
+        If there is no exact match, surrounding whitespace is ignored, because an ID read from a file may end in a
+        newline.
+        """
+        hashed = self._hash_in(role, secret_id)
+        if secret_id != secret_id.strip() and await storage.get(f"secret/{role.uid}/{hashed}") is None:
+            return self._hash_in(role, secret_id.strip())
         return hashed
 
-    def _hash_in(self, role: Role, text: str) -> str:
-        return keyed_hash(role.hmac_key, text) if role.hmac_key else self.hash(text)
+    def _hash_in(self, role: Role, secret_id: str) -> str:
+        """Hash a secret ID with the role's HMAC key if the role was migrated, and otherwise with the mount's salt."""
+        return keyed_hash(role.hmac_key, secret_id) if role.hmac_key else self.hash(secret_id)
 
     async def secret_id(self, storage: ReadView, role: Role, hashed: str) -> SecretId | None:
-        """Return the secret id with this hash, or None if it does not exist or has expired."""
+        """Return the secret ID with this hash, or None if it does not exist or has expired."""
         raw = await storage.get(f"secret/{role.uid}/{hashed}")
         if raw is None:
             return None
-        found = self._secret_ids(hashed, raw)
-        return None if found.ends and found.ends <= self.clock.time() else found
+        entry = self._secret_ids(hashed, raw)
+        return None if entry.ends and entry.ends <= self.clock.time() else entry
 
     async def forget(self, storage: View, uid: str, hashed: str) -> None:
-        """Delete all data about a secret id of the role with this uid."""
+        """Delete a secret ID of the role with this uid, including its accessor and its expiry index entry."""
         key = f"secret/{uid}/{hashed}"
         raw = await storage.get(key)
         if raw is None:
             return
-        found = self._secret_ids(hashed, raw)
+        entry = self._secret_ids(hashed, raw)
         storage.delete(key)
-        storage.delete(f"accessor/{uid}/{found.accessor}")
-        if found.ends:
-            storage.delete(_end_key(uid, hashed, found.ends))
+        storage.delete(f"accessor/{uid}/{entry.accessor}")
+        if entry.ends:
+            storage.delete(_end_key(uid, hashed, entry.ends))
 
 
 def entries(role: Role, hashed: str, secret_id: SecretId) -> dict[str, bytes]:
-    """Return all that is stored about a secret id."""
-    found = {
+    """Return the storage entries for a secret ID by key: its properties, its accessor and its expiry index entry."""
+    records = {
         f"secret/{role.uid}/{hashed}": to_stored(secret_id),
         f"accessor/{role.uid}/{secret_id.accessor}": hashed.encode(),
     }
-    return found | ({_end_key(role.uid, hashed, secret_id.ends): b""} if secret_id.ends else {})
+    return records | ({_end_key(role.uid, hashed, secret_id.ends): b""} if secret_id.ends else {})
 
 
-def _end_key(uid: str, hashed: str, ends: float) -> str:
-    return f"end/{int(ends * 1000):012x}.{uid}.{hashed}"
+def _end_key(uid: str, hashed: str, expires_at: float) -> str:
+    return f"end/{int(expires_at * 1000):012x}.{uid}.{hashed}"
 
 
 def keyed_hash(hmac_key: str, text: str) -> str:
-    """Return the hash that Vault and OpenBao have of a secret id, or of the role's name: HMAC-SHA-256 in hex."""
+    """Hash a secret ID or role name as Vault and OpenBao do: HMAC-SHA-256 in hex."""
     return hmac.digest(hmac_key.encode(), text.encode("utf-8", "surrogatepass"), "sha256").hex()
 
 
@@ -253,16 +263,18 @@ def _no_accessor(p: AccessorParams) -> str:
     return f'failed to find accessor entry for secret_id_accessor: "{p.secret_id_accessor[:64]}"'
 
 
-def _check_within(bound: tuple[str, ...], cidrs: tuple[str, ...]) -> None:
-    """Raise InvalidRequest if ``cidrs`` of a secret id contain addresses outside ``bound``, which the role allows. An
-    empty ``bound`` allows all."""
-    if bound and len(within(cidrs, bound)) < len(cidrs):
+def _check_within(allowed: tuple[str, ...], cidrs: tuple[str, ...]) -> None:
+    """Raise InvalidRequest unless the ``cidrs`` of a secret ID lie within the role's ``allowed`` blocks.
+
+    If ``allowed`` is empty, all addresses are allowed.
+    """
+    if allowed and len(within(cidrs, allowed)) < len(cidrs):
         raise MultipleErrors(
             "failed to verify subset relationship between CIDR blocks on the role "
-            f"{list(bound[:_SHOWN])} and CIDR blocks on the secret ID {list(cidrs[:_SHOWN])}"
+            f"{list(allowed[:_SHOWN])} and CIDR blocks on the secret ID {list(cidrs[:_SHOWN])}"
         )
 
 
-def common(one: Sequence[str], other: Sequence[str]) -> list[str]:
-    """Return the blocks that are in both lists."""
-    return list(dict.fromkeys([*within(one, other), *within(other, one)]))
+def common(first: Sequence[str], second: Sequence[str]) -> list[str]:
+    """Return the CIDR blocks that cover the addresses allowed by both lists."""
+    return list(dict.fromkeys([*within(first, second), *within(second, first)]))

@@ -1,7 +1,7 @@
-"""A path for each setting of a role: ``role/<name>/token-ttl`` and so on.
+"""Endpoints for individual role settings, such as ``role/<name>/token-ttl``.
 
-The table ``_SETTINGS`` declares them, since all are read, written and deleted in the same way. Deleting a setting
-restores its default.
+They are generated from the ``_SETTINGS`` table, since all are read, written and deleted in the same way. Deleting a
+setting restores its default.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ _OLD_LIST = 'The "bound_cidr_list" field is deprecated and will be removed. Plea
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """The path of one setting. ``name`` is the field. ``old`` is its older name, which is also shown."""
+    """The endpoint of one setting. ``name`` is the field, and ``old`` is its legacy name, which is also returned."""
 
     path: str
     name: str
     old: str = ""
-    required: bool = True  # a write must contain it
+    required: bool = True  # Whether a write must include the field.
 
 
 _SETTINGS = (
@@ -46,16 +46,18 @@ _DEFAULTS = {f.name: f.default for cls in (TokenSettings, Role) for f in fields(
 
 
 class RoleSettings(Roles):
-    """The routes for the role id and ``local_secret_ids``. Those for the settings in the table are added below."""
+    """Endpoints for the role ID and ``local_secret_ids``. Those for ``_SETTINGS`` are added at the end of the
+    module.
+    """
 
     @read("role/{role_name}/role-id")
     async def read_role_id(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show the id of a role."""
+        """Read the role ID of a role."""
         return {"role_id": (await self._found(req, p)).role_id}
 
     @update("role/{role_name}/role-id")
     async def write_role_id(self, req: Request, p: RoleIdParams) -> None:
-        """Change the id of a role. The old one becomes invalid."""
+        """Change the role ID of a role. The old ID becomes invalid."""
         role = await self._to_write(req, p)
         if "role_id" not in p.given:
             raise InvalidRequest("missing role_id")
@@ -64,13 +66,15 @@ class RoleSettings(Roles):
 
     @read("role/{role_name}/local-secret-ids")
     async def read_local_secret_ids(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show whether the secret ids of a role stay in this cluster."""
+        """Read whether the secret IDs of a role are local to this cluster."""
         return {"local_secret_ids": (await self._found(req, p)).local_secret_ids}
 
     async def _found(self, req: Request, p: RoleName) -> Role:
+        """Return the role named in the request. Raises NotFound if it does not exist."""
         return existing(await self.role(req.storage, p.role_name))
 
     async def _to_write(self, req: Request, p: RoleName) -> Role:
+        """Return the role named in the request. Raises UnsupportedPath if it does not exist."""
         role = await self.role(req.storage, p.role_name)
         if role is None:
             raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
@@ -79,7 +83,7 @@ class RoleSettings(Roles):
 
 def _handlers(setting: Setting) -> dict[str, Callable[..., Any]]:
     """Create the functions that read, write and delete a setting. They become methods of RoleSettings."""
-    path, shown = f"role/{{role_name}}/{setting.path}", setting.path.replace("-", " ")
+    path, label = f"role/{{role_name}}/{setting.path}", setting.path.replace("-", " ")
 
     async def show(self: RoleSettings, req: Request, p: RoleName) -> Any:
         wire = (await self._found(req, p)).wire()
@@ -102,15 +106,15 @@ def _handlers(setting: Setting) -> dict[str, Callable[..., Any]]:
             return
         default: dict[str, Any] = {setting.name: _DEFAULTS[setting.name]}
         if setting.name in Role.specs():
-            fresh = replace(role, **default)
+            updated = replace(role, **default)
         else:
             names = tuple(name for name in role.settings.old_names if name != setting.old)
-            fresh = replace(role, settings=replace(role.settings, **default, old_names=names))
-        await self.put(req.storage, fresh, role)
+            updated = replace(role, settings=replace(role.settings, **default, old_names=names))
+        await self.put(req.storage, updated, role)
 
-    show.__doc__ = f"Show the {shown} of a role."
-    write.__doc__ = f"Change the {shown} of a role."
-    restore.__doc__ = f"Put the {shown} of a role back to the default."
+    show.__doc__ = f"Show the {label} of a role."
+    write.__doc__ = f"Change the {label} of a role."
+    restore.__doc__ = f"Put the {label} of a role back to the default."
     write.__annotations__["p"] = RoleParams.only("role_name", setting.name)
     name = setting.path.replace("-", "_")
     return {

@@ -1,4 +1,4 @@
-"""Other AWS accounts, and the roles with which they are asked: ``config/sts/ACCOUNT_ID``."""
+"""Cross-account access: the STS role to assume for each AWS account (``config/sts/ACCOUNT_ID``)."""
 
 from __future__ import annotations
 
@@ -20,8 +20,9 @@ from ...framework.stored_record import from_stored, to_stored
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """An AWS account as stored, and the role with which it is asked. Without a role, the configured credentials belong
-    to it."""
+    """A stored AWS account and the role to assume in it. Without a role, the configured credentials are used
+    directly.
+    """
 
     id: str
     sts_role: str = ""
@@ -42,21 +43,21 @@ class AccountParams(AccountId):
 
 
 class Accounts(Engine):
-    """The routes of other accounts."""
+    """Endpoints for cross-account STS roles."""
 
     async def account(self, storage: ReadView, id: str) -> Account:
-        """Return how to ask about an account: by default with the configured credentials."""
+        """Return the STS settings of an account, or defaults that use the configured credentials directly."""
         raw = await storage.get(f"sts/{id}")
         return Account(id) if raw is None else from_stored(Account, orjson.loads(raw))
 
     @list_("config/sts")
     async def list_accounts(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the accounts for which a role is assumed."""
+        """List the accounts that have an STS role."""
         return await listed(req, "sts/", p)
 
     @read("config/sts/{account_id}")
     async def read_account(self, req: Request, p: AccountId) -> dict[str, Any]:
-        """Show the role that is assumed for an account."""
+        """Read the STS role of an account."""
         account = await self.account(req.storage, p.account_id)
         if not account.sts_role:
             raise NotFound
@@ -64,7 +65,7 @@ class Accounts(Engine):
 
     @update("config/sts/{account_id}")
     async def write_account(self, req: Request, p: AccountParams) -> None:
-        """Set the role that is assumed for an account. A change affects only the settings in the request."""
+        """Set the STS role to assume for an account. Settings that are omitted keep their values."""
         changes = {name: getattr(p, name) for name in p.given - {"account_id"}}
         account = replace(await self.account(req.storage, p.account_id), **changes)
         if not account.sts_role:
@@ -75,5 +76,5 @@ class Accounts(Engine):
 
     @delete("config/sts/{account_id}", loses="nothing")
     async def delete_account(self, req: Request, p: AccountId) -> None:
-        """Ask about an account with the configured credentials again."""
+        """Delete the STS role of an account, so that the configured credentials are used for it directly."""
         req.storage.delete(f"sts/{p.account_id}")

@@ -1,4 +1,4 @@
-"""Takes over the settings and roles of Vault and OpenBao, and what their EC2 logins have left behind."""
+"""Migrates the configuration, roles, identity access list and role tag deny list from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -33,12 +33,13 @@ _KNOWN, _DENIED = "whitelist/identity/", "blacklist/roletag/"
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate all entries of an ``aws`` auth mount."""
     await adopt_entry(old, new, "config/client", Client, new_key=KEY)
     await adopt_entry(
         old, new, "config/identity", identity.Identity, new_key=identity.KEY, ignored=_HANDLERS, convert=_metadata
     )
-    for key, folder in _TIDY.items():
-        await adopt_entry(old, new, key, TidySettings, new_key=f"tidy/{folder}")
+    for key, prefix in _TIDY.items():
+        await adopt_entry(old, new, key, TidySettings, new_key=f"tidy/{prefix}")
     for key in old.keys(_STS):
         with reported(new, key):
             id, stored = key.removeprefix(_STS), old.json(key)
@@ -47,8 +48,8 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     for key in old.keys(_CERTIFICATES):
         with reported(new, key):
             stored = old.json(key)
-            kept = {"aws_public_cert": stored["aws_public_cert"], "type": stored.get("type") or "pkcs7"}
-            await new.put(f"certificate/{key.removeprefix(_CERTIFICATES)}", orjson.dumps(kept))
+            certificate = {"aws_public_cert": stored["aws_public_cert"], "type": stored.get("type") or "pkcs7"}
+            await new.put(f"certificate/{key.removeprefix(_CERTIFICATES)}", orjson.dumps(certificate))
     for key in old.keys("role/"):
         await adopt_entry(
             old, new, key, Role,
@@ -65,13 +66,16 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
 
 
 def _metadata(stored: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The old server has null for the usual metadata."""
-    chosen = {name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _HANDLERS.items()}
-    return {name: value for name, value in chosen.items() if value is not None}
+    """Return the customized metadata selections. The old server stores null for the default selection."""
+    selections = {name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _HANDLERS.items()}
+    return {name: value for name, value in selections.items() if value is not None}
 
 
 def _bound(role: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Old versions have stored a single value, without ``_list``, and no ``auth_type``."""
+    """Return the ``bound_*`` lists and ``auth_type`` of a role.
+
+    Old versions stored single values, under names without ``_list``, and no ``auth_type``.
+    """
     return {"auth_type": role.get("auth_type") or ""} | {
         name: role.get(f"{name}_list") or [*filter(None, [role.get(name)])] for name in _BOUND
     }
@@ -90,14 +94,17 @@ def _known(stored: Mapping[str, Any]) -> Known:
 
 
 def adopted_login(internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
-    """See ``Engine.adopted_login``. Old versions have kept everything in the metadata."""
+    """Convert the internal data of a migrated token; see ``Engine.adopted_login``.
+
+    Old versions stored all of it in the token metadata.
+    """
     login = {**meta, **internal}
     if "canonical_arn" not in login:
         document = Document(login.get("instance_id", ""), "", login.get("account_id", ""), login.get("region", ""), 0.0)
-        longest = SECONDS.parse(login.get("role_tag_max_ttl") or 0)
-        return {"role": login.get("role", ""), "instance": stored_fields(document), "tag_max_ttl": longest}
+        tag_max_ttl = SECONDS.parse(login.get("role_tag_max_ttl") or 0)
+        return {"role": login.get("role", ""), "instance": stored_fields(document), "tag_max_ttl": tag_max_ttl}
     principal = Principal.parse(login["canonical_arn"], login.get("client_user_id", ""))
-    if principal.kind == "role":  # only its sessions can log in
+    if principal.kind == "role":  # Only sessions of an IAM role can log in.
         principal = replace(principal, kind="assumed-role", session=login.get("inferred_entity_id") or "")
     elif "client_arn" in login:
         principal = replace(principal, arn=login["client_arn"])

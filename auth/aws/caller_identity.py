@@ -1,6 +1,6 @@
-"""Signed ``GetCallerIdentity`` requests. The client signs one with its AWS credentials, and STS tells who it is.
+"""Signed ``GetCallerIdentity`` requests. The client signs one with its AWS credentials, and STS identifies the signer.
 
-The request is rebuilt from the parts that STS verifies, so a client cannot make the server ask anything else.
+The request is rebuilt from the parts that STS verifies, so a client cannot make the server send any other request.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ _USUAL = frozenset(
                  "user-agent")
 )  # fmt: skip
 _OURS = frozenset({"connection", "content-length", "expect", "host", "te", "trailer", "transfer-encoding", "upgrade"})
-"""Headers that belong to the connection to STS, and not to the client's request."""
+"""Headers that belong to the connection to STS, and are therefore not copied from the client's request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Signed:
-    """A request that a client has signed. ``region``: where its signature is valid."""
+    """A request signed by a client. ``region`` is the region for which the signature is valid."""
 
     region: str
     headers: Mapping[str, str]
@@ -46,51 +46,54 @@ class Signed:
 
 
 async def identify(api: AwsApi[Client], request: Signed) -> Principal:
-    """Ask STS who has signed a request. Raises InvalidRequest."""
+    """Send a signed request to STS and return the principal that signed it. Raises InvalidRequest on failure."""
     config = api.config
     url = "" if config.use_sts_region_from_client else url_of(config.sts_endpoint)
-    if not url:  # the global host accepts only signatures for the first region
+    if not url:  # The global endpoint only accepts signatures for the home region.
         is_global = request.region == PARTITIONS["aws"].home and not config.use_sts_region_from_client
         url = f"https://{'sts.amazonaws.com' if is_global else regional_host('sts', request.region)}"
     try:
-        answer = await api.send(url.rstrip("/") + "/", request.headers, request.body)
+        response = await api.send(url.rstrip("/") + "/", request.headers, request.body)
     except AwsError as error:
         raise error.during("error making upstream request") from None
-    arn, user = (answer.findtext(f"GetCallerIdentityResult/{name}", "") for name in ("Arn", "UserId"))
-    if answer.tag != "GetCallerIdentityResponse" or not user:
+    arn, user_id = (response.findtext(f"GetCallerIdentityResult/{name}", "") for name in ("Arn", "UserId"))
+    if response.tag != "GetCallerIdentityResponse" or not user_id:
         raise InvalidRequest("error making upstream request: error parsing STS response")
-    return Principal.parse(arn, user)
+    return Principal.parse(arn, user_id)
 
 
 def parse(method: str, url: str, body: str, headers: Any, config: Client) -> Signed:
-    """Check the parts of a signed request, as the client sends them. Raises InvalidRequest."""
+    """Validate the parts of a signed request from a login, and rebuild the request for STS.
+
+    Raises InvalidRequest unless it is a SigV4-signed ``GetCallerIdentity`` POST whose headers are allowed.
+    """
     if method != "POST":
         raise InvalidRequest("invalid iam_http_request_method; currently only 'POST' is supported")
     host = _host(_decoded("iam_request_url", url), config)
     text = _decoded("iam_request_body", body)
     if not _BODY.fullmatch(text):
         raise InvalidRequest("iam_request_body must be Action=GetCallerIdentity&Version=2011-06-15")
-    given = _headers(headers)
-    if given.get("host", host).lower() != host:
+    client_headers = _headers(headers)
+    if client_headers.get("host", host).lower() != host:
         raise InvalidRequest("the header Host is not the host of iam_request_url")
-    found = _AUTHORIZATION.fullmatch(given.get("authorization", ""))
-    if found is None:
+    authorization = _AUTHORIZATION.fullmatch(client_headers.get("authorization", ""))
+    if authorization is None:
         raise InvalidRequest("missing Authorization header with a signature of version 4 for STS")
-    signed = found["signed"].split(";")
+    signed_headers = authorization["signed"].split(";")
     allowed = _USUAL | {name.lower() for name in config.allowed_sts_header_values}
-    for name in given:
+    for name in client_headers:
         if name.startswith("x-amz-") and name not in allowed:
             raise InvalidRequest(f"invalid request header: {name[:64]}")
-    if wanted := config.iam_server_id_header_value:
-        _check_server_id(given.get(SERVER_ID.lower(), ""), wanted, signed)
-    sent = {name: given[name] for name in signed if name in given and name not in _OURS}
-    sent |= {"host": host, "authorization": given["authorization"]}
-    sent.setdefault("content-type", FORM)
-    return Signed(found["region"], sent, text.encode())
+    if server_id := config.iam_server_id_header_value:
+        _check_server_id(client_headers.get(SERVER_ID.lower(), ""), server_id, signed_headers)
+    forwarded = {name: client_headers[name] for name in signed_headers if name in client_headers and name not in _OURS}
+    forwarded |= {"host": host, "authorization": client_headers["authorization"]}
+    forwarded.setdefault("content-type", FORM)
+    return Signed(authorization["region"], forwarded, text.encode())
 
 
 def _host(url: str, config: Client) -> str:
-    """Return the host for which a request was signed. It must be Amazon's STS, or the configured one."""
+    """Return the host of a signed request's URL. Raises InvalidRequest unless it is Amazon's or the configured STS."""
     try:
         parts = urlsplit(url)
         host = parts.netloc.lower()
@@ -103,21 +106,24 @@ def _host(url: str, config: Client) -> str:
     return host
 
 
-def _check_server_id(value: str, wanted: str, signed: list[str]) -> None:
+def _check_server_id(value: str, expected: str, signed_headers: list[str]) -> None:
+    """Raise InvalidRequest unless the server ID header has the expected value and is covered by the signature."""
     problem = ""
     if not value:
         problem = f'missing header "{SERVER_ID}"'
-    elif value != wanted:
-        problem = f'expected "{wanted}" but got "{value[:255]}"'
-    elif SERVER_ID.lower() not in signed:
+    elif value != expected:
+        problem = f'expected "{expected}" but got "{value[:255]}"'
+    elif SERVER_ID.lower() not in signed_headers:
         problem = "vault header wasn't signed"
     if problem:
         raise InvalidRequest(f"error validating {SERVER_ID} header: {problem}")
 
 
 def _headers(raw: Any) -> dict[str, str]:
-    """Return the headers with names in lower case. They are an object, or its JSON, or that in base64. A value is a
-    text, or a list of texts."""
+    """Parse ``iam_request_headers`` into a dict with lowercase names.
+
+    The input is an object, its JSON, or that JSON in base64. Each value is a string or a list of strings.
+    """
     if isinstance(raw, str):
         text = raw if raw.lstrip().startswith("{") else _decoded("iam_request_headers", raw)
         try:
@@ -126,16 +132,17 @@ def _headers(raw: Any) -> dict[str, str]:
             raw = None
     if not isinstance(raw, dict):
         raise InvalidRequest("iam_request_headers must be a JSON object")
-    found = {}
+    headers = {}
     for name, value in raw.items():
-        values = [str(each) for each in (value if isinstance(value, list) else [value])]
-        if name.lower() in found or not all(each.isascii() and each.isprintable() for each in (name, *values)):
+        values = [str(item) for item in (value if isinstance(value, list) else [value])]
+        if name.lower() in headers or not all(item.isascii() and item.isprintable() for item in (name, *values)):
             raise InvalidRequest(f"invalid request header: {name[:64]!r}")
-        found[name.lower()] = ",".join(values)
-    return found
+        headers[name.lower()] = ",".join(values)
+    return headers
 
 
 def _decoded(name: str, text: str) -> str:
+    """Decode the base64 value of the parameter ``name`` as UTF-8. Raises InvalidRequest if it is malformed."""
     problem = f"failed to base64 decode {name}"
     try:
         return decode(text, problem).decode()

@@ -1,4 +1,4 @@
-"""The certificates that verify identity documents of EC2 instances: ``config/certificate/NAME``.
+"""The certificates that verify EC2 instance identity documents (``config/certificate/NAME``).
 
 Those of most regions are built in (docs.aws.amazon.com/AWSEC2/latest/UserGuide/regions-certs.html).
 """
@@ -27,7 +27,7 @@ _TYPES = ("pkcs7", "identity")
 
 
 def _key(pem: str) -> Key:
-    """Return the key of a certificate in PEM. Raises InvalidRequest."""
+    """Return the public key of a PEM certificate. Raises InvalidRequest unless it is a DSA or RSA certificate."""
     try:
         key = x509.load_pem_x509_certificate(pem.strip().encode()).public_key()
     except ValueError:
@@ -38,13 +38,14 @@ def _key(pem: str) -> Key:
 
 
 def _published() -> dict[str, list[Key]]:
-    found: dict[str, list[Key]] = {kind: [] for kind in _TYPES}
+    """Load the public keys of Amazon's bundled certificates, grouped by the document type that they verify."""
+    keys: dict[str, list[Key]] = {kind: [] for kind in _TYPES}
     text = Path(__file__).with_name("certificates.pem").read_text("ascii")
     for certificate in x509.load_pem_x509_certificates(text.encode()):
         key = certificate.public_key()
         assert isinstance(key, Key)
-        found["pkcs7" if isinstance(key, DSAPublicKey) else "identity"].append(key)
-    return found
+        keys["pkcs7" if isinstance(key, DSAPublicKey) else "identity"].append(key)
+    return keys
 
 
 _PUBLISHED = _published()
@@ -62,36 +63,36 @@ class CertificateParams(CertificateName):
 
 
 class Certificates(Engine):
-    """The routes of certificates."""
+    """Endpoints for additional AWS public certificates."""
 
     _keys = Memo(lambda key, raw: _key(orjson.loads(raw)["aws_public_cert"]), 1000)
 
     async def keys(self, storage: ReadView, kind: str) -> list[Key]:
-        """Return the keys that verify documents of a type."""
-        found = list(_PUBLISHED[kind])
+        """Return the built-in and registered public keys that verify documents of the type ``kind``."""
+        keys = list(_PUBLISHED[kind])
         for name in await storage.list("certificate/"):
             raw = await storage.get(f"certificate/{name}")
             if raw is not None and orjson.loads(raw)["type"] == kind:
-                found.append(self._keys(f"{self.context.uuid}/{name}", raw))
-        return found
+                keys.append(self._keys(f"{self.context.uuid}/{name}", raw))
+        return keys
 
     @list_("config/certificates")
     async def list_certificates(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the certificates that have been added."""
+        """List the registered certificates."""
         return await listed(req, "certificate/", p)
 
     @read("config/certificate/{cert_name}")
     async def read_certificate(self, req: Request, p: CertificateName) -> dict[str, Any]:
-        """Show a certificate."""
+        """Read a registered certificate."""
         raw = await req.storage.get(f"certificate/{p.cert_name}")
         if raw is None:
             raise NotFound
-        found: dict[str, Any] = orjson.loads(raw)
-        return found
+        certificate: dict[str, Any] = orjson.loads(raw)
+        return certificate
 
     @update("config/certificate/{cert_name}")
     async def write_certificate(self, req: Request, p: CertificateParams) -> None:
-        """Add a certificate of Amazon, for example of a new region."""
+        """Register an AWS public certificate, for example for a new region."""
         if not p.aws_public_cert:
             raise InvalidRequest("missing aws_public_cert")
         kind, pem = p.type.lower(), decode_text(p.aws_public_cert)
@@ -103,5 +104,5 @@ class Certificates(Engine):
 
     @delete("config/certificate/{cert_name}")
     async def delete_certificate(self, req: Request, p: CertificateName) -> None:
-        """Remove a certificate that has been added."""
+        """Delete a registered certificate."""
         req.storage.delete(f"certificate/{p.cert_name}")

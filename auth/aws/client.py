@@ -1,4 +1,4 @@
-"""How to reach AWS: ``config/client``."""
+"""The AWS client configuration (``config/client``): credentials and endpoints."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ...framework.stored_config import KEY
 
 @dataclass(frozen=True, slots=True)
 class Client(AwsConfig):
-    """The configuration as stored."""
+    """The stored client configuration."""
 
     endpoint: Annotated[str, Field("URL of EC2, instead of Amazon's.")] = ""
     use_sts_region_from_client: Annotated[
@@ -37,20 +37,21 @@ class ClientParams(Params, fields_of=Client):
 
 
 class ConfiguredClient(AwsRoot[Client]):
-    """The routes of the configuration."""
+    """Endpoints for the client configuration."""
 
     record = Client
 
     @read("config/client")
     async def read_client(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how AWS is reached, without the secret key."""
-        shown = existing(await self.config(req.storage)).wire()
-        shown["allowed_sts_header_values"] = shown["allowed_sts_header_values"] or None  # vaultrs reads no empty list
-        return shown
+        """Read the AWS client configuration, without the secret key."""
+        data = existing(await self.config(req.storage)).wire()
+        # vaultrs cannot parse an empty list.
+        data["allowed_sts_header_values"] = data["allowed_sts_header_values"] or None
+        return data
 
     @update("config/client")
     async def write_client(self, req: Request, p: ClientParams) -> Response | None:
-        """Set how AWS is reached. A change affects only the settings in the request."""
+        """Configure the AWS credentials and endpoints. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Client()
         config = old.written(p, self.clock.time())
         self.keep(req.storage, old, config)
@@ -59,6 +60,6 @@ class ConfiguredClient(AwsRoot[Client]):
 
     @delete("config/client")
     async def delete_client(self, req: Request, p: NoParams) -> None:
-        """Return to the defaults: Amazon's own hosts, and the credentials of the server's environment."""
+        """Restore the defaults: Amazon's endpoints, and the credentials from the server's environment."""
         self.keep(req.storage, await self.config(req.storage) or Client(), Client())
         req.storage.delete(KEY)

@@ -1,4 +1,4 @@
-"""Identity documents of EC2 instances. Amazon signs them: in a PKCS #7 message (RFC 5652), or separately."""
+"""EC2 instance identity documents, which Amazon signs with PKCS #7 (RFC 5652) or with a detached signature."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ...framework.optional_packages import extra
 from ...framework.records import dataclass
 from .certificates import Key
 
-_LONGEST = 16 << 10  # characters
+_LONGEST = 16 << 10  # In characters.
 _HASHES: Mapping[str, Callable[[], hashes.HashAlgorithm]] = {
     "sha1": hashes.SHA1,
     "sha256": hashes.SHA256,
@@ -31,7 +31,7 @@ _HASHES: Mapping[str, Callable[[], hashes.HashAlgorithm]] = {
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """What a document says about its instance. ``pending``: when it was started last, in seconds since the epoch."""
+    """The fields of an instance identity document. ``pending`` is the Unix time at which the instance last started."""
 
     instance: str
     ami: str
@@ -41,28 +41,31 @@ class Document:
 
     @classmethod
     def parse(cls, raw: bytes) -> Self:
-        """Parse a document whose signature has been verified. Raises InvalidRequest."""
+        """Parse a document whose signature has been verified. Raises InvalidRequest if it is malformed."""
         try:
-            found = orjson.loads(raw)
-            instance, ami, account, region = (found[name] for name in ("instanceId", "imageId", "accountId", "region"))
+            fields = orjson.loads(raw)
+            instance, ami, account, region = (fields[name] for name in ("instanceId", "imageId", "accountId", "region"))
             if not all(isinstance(text, str) and text for text in (instance, ami, account, region)):
                 raise ValueError
-            return cls(instance, ami, account, region, parse_rfc3339(found["pendingTime"]))
+            return cls(instance, ami, account, region, parse_rfc3339(fields["pendingTime"]))
         except (ValueError, KeyError, TypeError, AttributeError):
             raise InvalidRequest("the signed text is not the identity document of an instance") from None
 
 
 def signed_apart(identity: str, signature: str, keys: Sequence[Key]) -> Document:
-    """Verify a document with its RSA signature, both in base64. Raises InvalidRequest."""
+    """Verify a document against its detached RSA signature, both in base64, and return it.
+
+    Raises InvalidRequest if verification fails.
+    """
     document = _decoded(identity, "the instance identity document")
-    proof = _decoded(signature, "the SHA256 RSA signature of the instance identity document")
-    if not _verifies(keys, proof, document, "sha256"):
+    raw_signature = _decoded(signature, "the SHA256 RSA signature of the instance identity document")
+    if not _verifies(keys, raw_signature, document, "sha256"):
         raise InvalidRequest("instance identity verification using SHA256 RSA signature is unsuccessful")
     return Document.parse(document)
 
 
 def signed_in_pkcs7(text: str, keys: Sequence[Key]) -> Document:
-    """Verify a PKCS #7 message in base64, and return the document in it. Raises InvalidRequest."""
+    """Verify a base64 PKCS #7 message and return the document in it. Raises InvalidRequest if verification fails."""
     with extra("aws", "this login"):
         from asn1crypto import cms  # also reads BER, which Amazon sends
     try:
@@ -79,7 +82,10 @@ def signed_in_pkcs7(text: str, keys: Sequence[Key]) -> Document:
 
 
 def _signer(signer: Any, document: bytes) -> tuple[bytes, bytes, str]:
-    """Return a signature, the bytes that it signs, and the name of its hash function. Raises ValueError."""
+    """Return the signature of a PKCS #7 SignerInfo, the signed bytes, and the name of the hash function.
+
+    Raises ValueError if the hash is unsupported or the signed digest does not match ``document``.
+    """
     digest = signer["digest_algorithm"]["algorithm"].native
     signature: bytes = signer["signature"].native
     if digest not in _HASHES or not isinstance(document, bytes):
@@ -87,21 +93,21 @@ def _signer(signer: Any, document: bytes) -> tuple[bytes, bytes, str]:
     attributes = signer["signed_attrs"]
     if not attributes:
         return signature, document, digest
-    digests = [each["values"].native for each in attributes if each["type"].native == "message_digest"]
+    digests = [attribute["values"].native for attribute in attributes if attribute["type"].native == "message_digest"]
     if len(digests) != 1 or not hmac.compare_digest(digests[0][0], hashlib.new(digest, document).digest()):
         raise ValueError
     return signature, attributes.untag().dump(force=True), digest
 
 
-def _verifies(keys: Sequence[Key], signature: bytes, text: bytes, digest: str) -> bool:
-    """Return whether one of the keys has made the signature. SHA-1 is accepted from DSA keys only: Amazon uses it."""
-    function = _HASHES[digest]()
+def _verifies(keys: Sequence[Key], signature: bytes, message: bytes, digest: str) -> bool:
+    """Return whether any of the keys verifies the signature. SHA-1 is accepted only with DSA, as Amazon uses it."""
+    algorithm = _HASHES[digest]()
     for key in keys:
         try:
             if isinstance(key, DSAPublicKey):
-                key.verify(signature, text, function)
+                key.verify(signature, message, algorithm)
             elif digest != "sha1":
-                key.verify(signature, text, PKCS1v15(), function)
+                key.verify(signature, message, PKCS1v15(), algorithm)
             else:
                 continue
             return True
@@ -110,7 +116,7 @@ def _verifies(keys: Sequence[Key], signature: bytes, text: bytes, digest: str) -
     return False
 
 
-def _decoded(text: str, what: str) -> bytes:
+def _decoded(text: str, description: str) -> bytes:
     if len(text) > _LONGEST:
-        raise InvalidRequest(f"{what} is too long")
-    return decode(text.strip(), f"failed to base64 decode {what}")
+        raise InvalidRequest(f"{description} is too long")
+    return decode(text.strip(), f"failed to base64 decode {description}")

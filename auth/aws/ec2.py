@@ -1,6 +1,6 @@
-"""Logins of the type ``ec2``: instances that show the identity document which Amazon has signed for them.
+"""``ec2`` logins, in which an instance presents its Amazon-signed identity document.
 
-Anybody who gets the document could use it, so an instance must show the same nonce at each further login.
+Anyone who obtains the document could replay it, so an instance must present the same nonce at every later login.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _LONGEST_NONCE = 128
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Known:
-    """What is remembered about an instance, in ``identity-accesslist``. Times are in seconds since the epoch."""
+    """The entry of an instance in ``identity-accesslist``. Timestamps are Unix times."""
 
     role: str
     client_nonce: str
@@ -43,15 +43,23 @@ class Known:
 
 
 class Ec2Logins(Instances, RoleTags, Certificates):
+    """Login and token renewal for the ``ec2`` auth type."""
+
     async def document(self, storage: ReadView, identity: str, signature: str, pkcs7: str) -> Document:
-        """Verify an identity document. Raises InvalidRequest."""
+        """Verify and return an identity document, given as ``pkcs7`` or as ``identity`` and ``signature``.
+
+        Raises InvalidRequest if verification fails.
+        """
         if pkcs7:
             return signed_in_pkcs7(pkcs7, await self.keys(storage, "pkcs7"))
         return signed_apart(identity, signature, await self.keys(storage, "identity"))
 
     async def ec2_login(self, req: Request, name: str, document: Document, nonce: str | None) -> Auth:
-        """Return the login of an instance with the role ``name``. ``nonce``: None if the client sends none. Raises
-        InvalidRequest and PermissionDenied."""
+        """Authenticate an instance against the role ``name``, and record it in the access list.
+
+        ``nonce`` is None if the client sent none, in which case one is generated. Raises PermissionDenied if the role
+        does not allow the client's address, and InvalidRequest for other failures.
+        """
         role = await self.role(req.storage, name)
         if role is None:
             raise InvalidRequest(f'entry for role "{name}" not found')
@@ -64,24 +72,29 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         except InvalidRequest as error:
             raise error.during("failed to verify instance ID") from None
         await self.check_instance(req.storage, name, role, instance)
-        known = await self._known(req.storage, document.instance)
-        if known is not None:
-            _check_again(known, role, document, nonce or "")
+        entry = await self._known(req.storage, document.instance)
+        if entry is not None:
+            _check_again(entry, role, document, nonce or "")
         tag = await self.role_tag(req.storage, name, role, instance) if role.role_tag else RoleTag()
-        once = role.disallow_reauthentication or tag.disallow_reauthentication or nonce == ""
-        made = str(uuid.uuid4()) if nonce is None else nonce
-        if len(made) > _LONGEST_NONCE and not once:
+        single_login = role.disallow_reauthentication or tag.disallow_reauthentication or nonce == ""
+        client_nonce = str(uuid.uuid4()) if nonce is None else nonce
+        if len(client_nonce) > _LONGEST_NONCE and not single_login:
             raise InvalidRequest(f"client nonce exceeding the limit of {_LONGEST_NONCE} characters")
         now = self.clock.time()
-        if known is None:
-            known = Known(role=name, client_nonce=made, creation_time=now)
+        if entry is None:
+            entry = Known(role=name, client_nonce=client_nonce, creation_time=now)
         self._remember(
-            req, document.instance,
+            req,
+            document.instance,
             replace(
-                known, pending_time=document.pending, disallow_reauthentication=once, client_nonce="" if once else made
+                entry,
+                pending_time=document.pending,
+                disallow_reauthentication=single_login,
+                client_nonce="" if single_login else client_nonce,
             ),
-            role, tag.max_ttl,
-        )  # fmt: skip
+            role,
+            tag.max_ttl,
+        )
         identity = await self.identity(req.storage)
         values = {
             "account_id": document.account, "ami_id": document.ami, "auth_type": "ec2",
@@ -89,10 +102,10 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         }  # fmt: skip
         meta = select(values, identity.ec2_metadata)
         aliases = {"role_id": role.role_id, "instance_id": document.instance, "image_id": document.ami}
-        told = {"nonce": made} if nonce is None and not once else {}
+        nonce_meta = {"nonce": client_nonce} if nonce is None and not single_login else {}
         auth = role.settings.auth(
             req.remote_address,
-            meta={**meta, **told, "role": name, "role_tag_max_ttl": format_duration(tag.max_ttl)},
+            meta={**meta, **nonce_meta, "role": name, "role_tag_max_ttl": format_duration(tag.max_ttl)},
             alias_name=aliases[identity.ec2_alias],
             alias_meta=meta,
             internal={"role": name, "instance": stored_fields(document), "tag_max_ttl": tag.max_ttl},
@@ -101,6 +114,7 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         return replace(auth, policies=policies, max_ttl=lesser(auth.max_ttl, tag.max_ttl))
 
     async def renew_ec2(self, req: Request, auth: Auth) -> Auth:
+        """Renew an ``ec2`` token if the instance is still running, allowed by the role, and in the access list."""
         document, tag_max_ttl = from_stored(Document, auth.internal["instance"]), auth.internal["tag_max_ttl"]
         name, role = auth.internal["role"], await self.role_behind(req.storage, auth)
         try:
@@ -108,10 +122,10 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         except InvalidRequest as error:
             raise error.during(f'failed to verify instance ID "{document.instance}"') from None
         await self.check_instance(req.storage, name, role, instance)
-        known = await self._known(req.storage, document.instance)
-        if known is None:
+        entry = await self._known(req.storage, document.instance)
+        if entry is None:
             raise InvalidRequest(f'the instance "{document.instance}" is no longer in identity-accesslist')
-        self._remember(req, document.instance, known, role, tag_max_ttl)
+        self._remember(req, document.instance, entry, role, tag_max_ttl)
         renewed = role.settings.renewed(auth, whatever_policies=True)
         return replace(renewed, max_ttl=lesser(renewed.max_ttl, tag_max_ttl))
 
@@ -119,22 +133,22 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         raw = await storage.get(INSTANCES + id)
         return None if raw is None else from_stored(Known, orjson.loads(raw))
 
-    def _remember(self, req: Request, id: str, known: Known, role: Role, tag_max_ttl: int) -> None:
-        """Store what is known about an instance, for longer than its tokens can live."""
+    def _remember(self, req: Request, id: str, current: Known, role: Role, tag_max_ttl: int) -> None:
+        """Store the access list entry of an instance, with an expiry no earlier than that of its tokens."""
         now, system = self.clock.time(), self.context.system
-        longest = max(role.settings.token_max_ttl, tag_max_ttl, system.max_ttl() if system else 0)
-        entry = replace(known, last_updated_time=now, expiration_time=now + longest)
+        max_ttl = max(role.settings.token_max_ttl, tag_max_ttl, system.max_ttl() if system else 0)
+        entry = replace(current, last_updated_time=now, expiration_time=now + max_ttl)
         req.storage.put(INSTANCES + id, to_stored(entry))
 
 
-def _check_again(known: Known, role: Role, document: Document, nonce: str) -> None:
-    """Raise InvalidRequest unless an instance that is known may log in again."""
-    if known.disallow_reauthentication:
+def _check_again(entry: Known, role: Role, document: Document, nonce: str) -> None:
+    """Raise InvalidRequest unless an instance that is already in the access list may log in again."""
+    if entry.disallow_reauthentication:
         raise InvalidRequest("reauthentication is disabled")
-    if not hmac.compare_digest(nonce.encode(), known.client_nonce.encode()):
+    if not hmac.compare_digest(nonce.encode(), entry.client_nonce.encode()):
         if not role.allow_instance_migration:
             raise InvalidRequest("client nonce mismatch")
-        if document.pending <= known.pending_time:
+        if document.pending <= entry.pending_time:
             raise InvalidRequest("client nonce mismatch and instance meta-data incorrect")
-    if document.pending < known.pending_time:
+    if document.pending < entry.pending_time:
         raise InvalidRequest("instance meta-data is older than the one used for previous login")

@@ -1,4 +1,4 @@
-"""Logins of the type ``iam``: users and roles that sign a ``GetCallerIdentity`` request."""
+"""``iam`` logins, in which an IAM user or role signs a ``GetCallerIdentity`` request."""
 
 from __future__ import annotations
 
@@ -18,17 +18,22 @@ _REMEMBERED = 10_000
 
 
 class IamLogins(Instances):
+    """Login and token renewal for the ``iam`` auth type."""
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._arns: dict[str, str] = {}  # full ARNs of roles, by their unique id
+        self._arns: dict[str, str] = {}  # Cache of the full ARNs of IAM roles, by unique ID.
 
     async def principal(self, storage: ReadView, method: str, url: str, body: str, headers: Any) -> Principal:
-        """Return who has signed a request with these parts. Raises InvalidRequest."""
+        """Call STS to identify the signer of the request with these parts. Raises InvalidRequest on failure."""
         api = await self.api(storage)
         return await caller_identity.identify(api, caller_identity.parse(method, url, body, headers, api.config))
 
     async def iam_login(self, req: Request, name: str, principal: Principal) -> Auth:
-        """Return the login of a principal with the role ``name``. Raises InvalidRequest and PermissionDenied."""
+        """Authenticate a principal against the role ``name``.
+
+        Raises PermissionDenied if the role does not allow the client's address, and InvalidRequest for other failures.
+        """
         role = await self.role(req.storage, name)
         if role is None:
             raise InvalidRequest(f"entry for role {name} not found")
@@ -66,6 +71,7 @@ class IamLogins(Instances):
         )
 
     async def renew_iam(self, req: Request, auth: Auth) -> Auth:
+        """Renew an ``iam`` token if the role still allows its principal."""
         name, principal = auth.internal["role"], from_stored(Principal, auth.internal["principal"])
         role = await self.role_behind(req.storage, auth)
         if not await self._allows(req.storage, role, principal):
@@ -75,28 +81,32 @@ class IamLogins(Instances):
         return role.settings.renewed(auth, whatever_policies=True)
 
     async def _allows(self, storage: ReadView, role: Role, principal: Principal) -> bool:
-        """Return whether ``bound_iam_principal_arn`` allows the principal. Raises InvalidRequest."""
+        """Return whether ``bound_iam_principal_arn`` allows the principal. Raises InvalidRequest if an IAM lookup
+        fails.
+        """
         bound = role.bound_iam_principal_arn
         if not bound or principal.id in role.bound_iam_principal_id:
             return True
         if not role.resolve_aws_unique_ids and principal.canonical in bound:
             return True
-        prefixes = [each for each in bound if each.endswith("*")]
-        if not prefixes or principal.kind != "assumed-role":  # the ARN of a user has its path
+        prefixes = [arn for arn in bound if arn.endswith("*")]
+        if not prefixes or principal.kind != "assumed-role":  # A user's ARN already includes its path.
             return fits(principal.arn, prefixes)
         if fits(principal.canonical.removesuffix(principal.name), prefixes):
             return True
         if principal.id not in self._arns:
-            found = await self.described(storage, principal)
-            if found.id != principal.id:  # a new role of the same name
+            resolved = await self.described(storage, principal)
+            if resolved.id != principal.id:  # The IAM role was recreated with the same name.
                 return False
             if len(self._arns) >= _REMEMBERED:
                 self._arns.clear()
-            self._arns[principal.id] = found.arn
+            self._arns[principal.id] = resolved.arn
         return fits(self._arns[principal.id], prefixes)
 
     async def _check_inferred(self, storage: ReadView, name: str, role: Role, principal: Principal) -> None:
-        """Raise InvalidRequest unless the principal is an instance that the role allows."""
+        """Raise InvalidRequest unless the principal's session name is the ID of an EC2 instance that the role
+        allows.
+        """
         id, region = principal.session, role.inferred_aws_region
         try:
             if not id:

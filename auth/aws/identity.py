@@ -1,4 +1,4 @@
-"""How logins become entity aliases, and which metadata they have: ``config/identity``."""
+"""The identity configuration (``config/identity``), which selects the entity alias and metadata of logins."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _OF_EC2 = Selectable("ec2_metadata", ("account_id", "auth_type"), ("ami_id", "in
 
 @dataclass(frozen=True, slots=True)
 class Identity(Settings):
-    """The settings as stored."""
+    """The stored identity configuration."""
 
     iam_alias: Annotated[
         str,
@@ -56,18 +56,19 @@ class IdentityParams(Params, fields_of=Identity):
 
 
 class ConfiguredIdentity(Engine):
-    """The routes of these settings."""
+    """Endpoints for the identity configuration."""
 
     async def identity(self, storage: ReadView) -> Identity:
+        """Return the stored identity configuration, or the defaults."""
         raw = await storage.get(KEY)
         return Identity() if raw is None else Identity.load(raw)
 
     @read("config/identity")
     async def read_identity(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how logins become entity aliases."""
+        """Read how logins are mapped to entity aliases."""
         return (await self.identity(req.storage)).wire()
 
     @update("config/identity")
     async def write_identity(self, req: Request, p: IdentityParams) -> None:
-        """Set how logins become entity aliases. A change affects only the settings in the request."""
+        """Configure how logins are mapped to entity aliases. Settings that are omitted keep their values."""
         req.storage.put(KEY, (await self.identity(req.storage)).changed(p).dump())

@@ -1,4 +1,4 @@
-"""EC2 instances: what AWS says about them, and whether a role allows them."""
+"""Looks up EC2 instances and checks them against the constraints of a role."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .roles import Role, Roles
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """A running instance. ``profile``: the ARN of its instance profile."""
+    """A running EC2 instance. ``profile`` is the ARN of its instance profile."""
 
     id: str
     account: str
@@ -27,17 +27,17 @@ class Instance:
 
 class Instances(Roles):
     async def instance(self, storage: ReadView, id: str, region: str, account: str) -> Instance:
-        """Ask EC2 for an instance. Raises InvalidRequest if it is not running."""
+        """Look up an instance in EC2. Raises InvalidRequest if it does not exist or is not running."""
         api = await self.api(storage)
         role = (await self.account(storage, account)).role
-        answer = await api.ec2(region, api.config.endpoint, "DescribeInstances", role, **{"InstanceId.1": id})
-        for reservation in answer.iterfind("reservationSet/item"):
+        response = await api.ec2(region, api.config.endpoint, "DescribeInstances", role, **{"InstanceId.1": id})
+        for reservation in response.iterfind("reservationSet/item"):
             for item in reservation.iterfind("instancesSet/item"):
                 if item.findtext("instanceId") != id or reservation.findtext("ownerId") != account:
                     continue
                 if item.findtext("instanceState/name") != "running":
                     raise InvalidRequest("instance is not in 'running' state")
-                tags = {each.findtext("key", ""): each.findtext("value", "") for each in item.iterfind("tagSet/item")}
+                tags = {tag.findtext("key", ""): tag.findtext("value", "") for tag in item.iterfind("tagSet/item")}
                 ami, vpc, subnet, profile = (
                     item.findtext(name, "") for name in ("imageId", "vpcId", "subnetId", "iamInstanceProfile/arn")
                 )
@@ -46,7 +46,7 @@ class Instances(Roles):
 
     async def check_instance(self, storage: ReadView, name: str, role: Role, instance: Instance) -> None:
         """Raise InvalidRequest unless the role ``name`` allows the instance."""
-        for value, allowed, what in (
+        for value, allowed, label in (
             (instance.id, role.bound_ec2_instance_id, "instance ID"),
             (instance.account, role.bound_account_id, "account ID"),
             (instance.region, role.bound_region, "Region"),
@@ -55,7 +55,7 @@ class Instances(Roles):
             (instance.vpc, role.bound_vpc_id, "VPC ID"),
         ):
             if allowed and value not in allowed:
-                raise _unfit(what, value, name)
+                raise _unfit(label, value, name)
         if role.bound_iam_instance_profile_arn and not fits(instance.profile, role.bound_iam_instance_profile_arn):
             raise _unfit("IAM instance profile ARN", instance.profile, name)
         if role.bound_iam_role_arn:
@@ -64,22 +64,26 @@ class Instances(Roles):
                 raise _unfit("IAM role ARN", arn, name)
 
     async def _role_arn(self, storage: ReadView, instance: Instance) -> str:
-        """Ask IAM for the role of an instance. Raises InvalidRequest."""
+        """Look up the ARN of the IAM role in an instance's profile. Raises InvalidRequest if there is no such
+        profile.
+        """
         if not instance.profile:
             raise InvalidRequest("the instance has no IAM instance profile")
         profile = Principal.parse(instance.profile)
         api, account = await self.api(storage), await self.account(storage, instance.account)
-        answer = await api.iam("GetInstanceProfile", account.role, profile.partition, InstanceProfileName=profile.name)
-        found = answer.find("InstanceProfile")
-        if found is None or found.findtext("Arn") != instance.profile:
+        response = await api.iam(
+            "GetInstanceProfile", account.role, profile.partition, InstanceProfileName=profile.name
+        )
+        element = response.find("InstanceProfile")
+        if element is None or element.findtext("Arn") != instance.profile:
             raise InvalidRequest("IAM does not know the instance profile of the instance")
-        return found.findtext("Roles/member/Arn", "")
+        return element.findtext("Roles/member/Arn", "")
 
 
-def fits(arn: str, bound: Iterable[str]) -> bool:
-    """Return whether an ARN is one of ``bound``. A ``*`` is special only at the end, since names can contain it."""
-    return any(arn == each or (each[-1:] == "*" and arn.startswith(each[:-1])) for each in bound)
+def fits(arn: str, patterns: Iterable[str]) -> bool:
+    """Return whether an ARN matches any pattern. ``*`` is a wildcard only at the end, since names can contain it."""
+    return any(arn == pattern or (pattern[-1:] == "*" and arn.startswith(pattern[:-1])) for pattern in patterns)
 
 
-def _unfit(what: str, value: str, role: str) -> InvalidRequest:
-    return InvalidRequest(f'{what} "{value}" does not satisfy the constraint on role "{role}"')
+def _unfit(label: str, value: str, role: str) -> InvalidRequest:
+    return InvalidRequest(f'{label} "{value}" does not satisfy the constraint on role "{role}"')

@@ -1,4 +1,4 @@
-"""Logins of both types."""
+"""The login endpoint for the ``iam`` and ``ec2`` auth types."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class AwsLogins(IamLogins, Ec2Logins):
 
 
 def _is_iam(p: LoginParams) -> bool:
-    """Return whether a login is of the type iam. Raises InvalidRequest if fields are missing, or contradict."""
+    """Return whether a login is of the ``iam`` type. Raises InvalidRequest if fields are missing or conflict."""
     iam, ec2 = p.given & set(_IAM), p.given & set(_EC2)
     if iam and ec2:
         raise InvalidRequest("supplied auth values for both ec2 and iam auth types")

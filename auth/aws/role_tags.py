@@ -1,4 +1,6 @@
-"""Role tags: instance tags that restrict what a role gives to the instance. ``role/NAME/tag``, ``roletag-denylist``."""
+"""Role tags: signed EC2 tags that restrict what a role grants to an instance (``role/NAME/tag``,
+``roletag-denylist``).
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ from .roles import Role, Roles
 from .tidy import TAGS, Lists, shown
 
 _VERSION = "v1"
-_LONGEST = 255  # characters of a tag's value, in EC2
+_LONGEST = 255  # EC2's limit for a tag value, in characters.
 
 
 class TagParams(RoleName):
@@ -44,7 +46,7 @@ class DeniedTag(Params):
 
 @dataclass(frozen=True, slots=True)
 class RoleTag:
-    """A tag whose authenticity has been verified. ``policies``: None for all of the role."""
+    """A verified role tag. ``policies`` is None if the tag does not restrict the role's policies."""
 
     instance_id: str = ""
     policies: tuple[str, ...] | None = None
@@ -55,7 +57,7 @@ class RoleTag:
 class RoleTags(Roles, Lists):
     @update("role/{name}/tag")
     async def create_tag(self, req: Request, p: TagParams) -> Response:
-        """Create the key and the value of a tag for instances that use the role."""
+        """Create a role tag (key and value) to attach to instances that use the role."""
         role = await self.role(req.storage, p.name)
         if role is None:
             raise InvalidRequest(f"entry not found for role {p.name}")
@@ -84,12 +86,14 @@ class RoleTags(Roles, Lists):
         return Response(data={"tag_key": role.role_tag, "tag_value": value}, warnings=warnings)
 
     async def role_tag(self, storage: ReadView, name: str, role: Role, instance: Instance) -> RoleTag:
-        """Return the tag of an instance for the role ``name``. Raises InvalidRequest if there is no valid one."""
+        """Verify and return an instance's tag for the role ``name``. Raises InvalidRequest if it is missing or
+        invalid.
+        """
         value = instance.tags.get(role.role_tag, "")
         if not value:
             raise InvalidRequest(f'missing tag with key "{role.role_tag}" on the instance')
-        text, _, proof = value.rpartition(":")
-        if not hmac.compare_digest(proof.encode(), _proof(role, text).encode()):
+        text, _, signature = value.rpartition(":")
+        if not hmac.compare_digest(signature.encode(), _proof(role, text).encode()):
             raise InvalidRequest("role tag signature verification failed")
         items = dict(part.split("=", 1) for part in text.split(":")[2:])
         if items["r"] != name:
@@ -105,39 +109,39 @@ class RoleTags(Roles, Lists):
 
     @list_("roletag-denylist", "roletag-blacklist")
     async def list_denied(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the tags that are refused."""
+        """List the role tags on the deny list."""
         after = _key(p.after).removeprefix(TAGS) if p.after else ""
         names = (await listed(req, TAGS, PageParams(after=after, limit=p.limit)))["keys"]
         return {"keys": [orjson.loads(await req.storage.get(TAGS + name) or b"{}").get("role_tag") for name in names]}
 
     @read("roletag-denylist/{role_tag:some}", "roletag-blacklist/{role_tag:some}")
     async def read_denied(self, req: Request, p: DeniedTag) -> dict[str, Any]:
-        """Show since when a tag is refused, and when its entry is removed."""
+        """Read when a role tag was added to the deny list, and when its entry expires."""
         entry = shown(await req.storage.get(_key(decode_text(p.role_tag))))
         return {name: entry[name] for name in ("creation_time", "expiration_time")}
 
     @update("roletag-denylist/{role_tag:some}", "roletag-blacklist/{role_tag:some}")
     async def deny_tag(self, req: Request, p: DeniedTag) -> None:
-        """Refuse a tag. Tokens from earlier logins remain valid."""
+        """Add a role tag to the deny list. Existing tokens remain valid."""
         tag = decode_text(p.role_tag)
-        text, _, proof = tag.rpartition(":")
+        text, _, signature = tag.rpartition(":")
         name = next((part[2:] for part in text.split(":") if part.startswith("r=")), "")
         role = await self.role(req.storage, name) if name else None
-        if role is None or not hmac.compare_digest(proof.encode(), _proof(role, text).encode()):
+        if role is None or not hmac.compare_digest(signature.encode(), _proof(role, text).encode()):
             raise InvalidRequest("this is not the value of a role tag")
         now, system = self.clock.time(), self.context.system
-        longest = max(role.settings.token_max_ttl, system.max_ttl() if system else 0)
-        req.storage.put(*denial(tag, now, now + longest))
+        max_ttl = max(role.settings.token_max_ttl, system.max_ttl() if system else 0)
+        req.storage.put(*denial(tag, now, now + max_ttl))
 
     @delete("roletag-denylist/{role_tag:some}", "roletag-blacklist/{role_tag:some}")
     async def allow_tag(self, req: Request, p: DeniedTag) -> None:
-        """Accept a tag again."""
+        """Remove a role tag from the deny list."""
         req.storage.delete(_key(decode_text(p.role_tag)))
 
 
-def denial(tag: str, created: float, ends: float) -> tuple[str, bytes]:
-    """Return the entry of ``roletag-denylist`` that refuses a tag, and its key."""
-    return _key(tag), orjson.dumps({"role_tag": tag, "creation_time": created, "expiration_time": ends})
+def denial(tag: str, created: float, expires_at: float) -> tuple[str, bytes]:
+    """Return the storage key and value of the ``roletag-denylist`` entry for a tag."""
+    return _key(tag), orjson.dumps({"role_tag": tag, "creation_time": created, "expiration_time": expires_at})
 
 
 def _key(tag: str) -> str:
@@ -145,12 +149,13 @@ def _key(tag: str) -> str:
 
 
 def _proof(role: Role, text: str) -> str:
+    """Return the base64 HMAC-SHA-256 of a tag's text under the role's key."""
     return b64encode(hmac.digest(role.tag_key.encode(), text.encode(), "sha256")).decode()
 
 
 def _has(role: Role, policies: list[str] | tuple[str, ...]) -> bool:
     """Return whether tokens of the role have all these policies."""
-    own = {policy.lower() for policy in role.settings.token_policies}
+    role_policies = {policy.lower() for policy in role.settings.token_policies}
     if not role.settings.token_no_default_policy:
-        own.add("default")
-    return set(policies) <= own
+        role_policies.add("default")
+    return set(policies) <= role_policies

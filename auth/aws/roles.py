@@ -1,4 +1,4 @@
-"""Roles: which IAM principals or EC2 instances may log in, and the settings of their tokens. ``role/NAME``."""
+"""Roles (``role/NAME``), which define the IAM principals or EC2 instances that may log in, and their token settings."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ _OF_INSTANCES = (
     "bound_iam_role_arn", "bound_vpc_id", "bound_subnet_id",
 )  # fmt: skip
 _ONLY_EC2 = ("bound_region", "role_tag", "disallow_reauthentication", "allow_instance_migration")
-_LONGEST_TAG_KEY = 127  # characters, in EC2
+_LONGEST_TAG_KEY = 127  # EC2's limit, in characters.
 
 
 @dataclass(frozen=True, slots=True)
 class Role(StoredRole):
-    """A role as stored. ``role_id``: random. ``tag_key``: authenticates the role's tags."""
+    """A stored role. ``role_id`` is random, and ``tag_key`` is the HMAC key for its role tags."""
 
     role_id: str = ""
     tag_key: str = field(default="", repr=False)
@@ -80,7 +80,7 @@ class Role(StoredRole):
         }  # fmt: skip
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong, or if settings contradict each other."""
+        """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         ec2 = self.auth_type == "ec2"
         if self.auth_type not in ("iam", "ec2"):
             raise InvalidRequest(f"unrecognized auth_type: {self.auth_type[:64]}")
@@ -112,7 +112,7 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "period"
 
 
 class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
-    """The routes of roles."""
+    """Role endpoints."""
 
     stored = Role
 
@@ -123,9 +123,10 @@ class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
 
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
-        """Create or change a role. A change affects only the settings in the request.
+        """Create or update a role. Settings that are omitted keep their values.
 
-        If resolve_aws_unique_ids is true, IAM is asked for the ids of the users and roles in bound_iam_principal_arn.
+        If resolve_aws_unique_ids is true, the users and roles in bound_iam_principal_arn are resolved to their unique
+        IDs in IAM.
         """
         old = await self.role(req.storage, p.name)
         new = Role(role_id=str(uuid.uuid4()), tag_key=secrets.token_urlsafe(32))
@@ -141,7 +142,7 @@ class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
         req.storage.put(f"role/{p.name}", role.dump())
 
     async def _unique_id(self, storage: ReadView, arn: str) -> str:
-        """Ask IAM for the unique id of a user or role. Raises InvalidRequest."""
+        """Resolve the ARN of an IAM user or role to its unique ID. Raises InvalidRequest on failure."""
         principal = Principal.parse(arn)
         if principal.kind not in ("user", "role"):
             raise InvalidRequest(f'"{arn}" in bound_iam_principal_arn is not a user or role')
@@ -151,12 +152,13 @@ class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
             raise InvalidRequest(f'unable to resolve ARN "{arn}" to internal ID: {error}') from None
 
     async def described(self, storage: ReadView, principal: Principal) -> Principal:
-        """Ask IAM for the full ARN and the unique id of a user or role. Raises InvalidRequest."""
+        """Look up the full ARN and unique ID of an IAM user or role. Raises InvalidRequest on failure."""
         kind = "User" if principal.kind == "user" else "Role"
         api, account = await self.api(storage), await self.account(storage, principal.account)
-        answer = await api.iam(f"Get{kind}", account.role, principal.partition, **{f"{kind}Name": principal.name})
-        arn, id = (answer.findtext(f"{kind}/{name}", "") for name in ("Arn", f"{kind}Id"))
-        found = Principal.parse(arn, id)
-        if found.account != principal.account:  # of the same name, in the account of the credentials
+        response = await api.iam(f"Get{kind}", account.role, principal.partition, **{f"{kind}Name": principal.name})
+        arn, id = (response.findtext(f"{kind}/{name}", "") for name in ("Arn", f"{kind}Id"))
+        resolved = Principal.parse(arn, id)
+        # IAM returned a principal with the same name in the account of the configured credentials.
+        if resolved.account != principal.account:
             raise AwsError(f"the credentials are for another account: set config/sts/{principal.account}", status=403)
-        return found
+        return resolved

@@ -1,6 +1,6 @@
-"""What EC2 logins leave behind: ``identity-accesslist`` remembers instances, ``roletag-denylist`` refuses role tags.
+"""The lists used by EC2 logins: ``identity-accesslist`` records instances, and ``roletag-denylist`` blocks role tags.
 
-Expired entries are removed once an hour (``config/tidy/LIST``), or on request (``tidy/LIST``).
+Expired entries are removed hourly (``config/tidy/LIST``) or on request (``tidy/LIST``).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _FOLDERS = {
     "identity-accesslist": INSTANCES, "identity-whitelist": INSTANCES,
     "roletag-denylist": TAGS, "roletag-blacklist": TAGS,
 }  # fmt: skip
-"""Where the lists are stored, also by the names that they had before Vault 1.7."""
+"""The storage prefix of each list, by its current name and by its name before Vault 1.7."""
 _BATCH = 200
 _SafetyBuffer = Annotated[int, Field("Time for which expired entries are kept.", SECONDS)]
 _USUAL_BUFFER = 72 * 3600
@@ -49,7 +49,7 @@ class InstanceId(Params):
 
 @dataclass(frozen=True, slots=True)
 class TidySettings(Settings):
-    """The settings of a list as stored."""
+    """The stored tidy settings of a list."""
 
     safety_buffer: _SafetyBuffer = _USUAL_BUFFER
     disable_periodic_tidy: Annotated[bool, Field("Remove expired entries only on request.")] = False
@@ -60,7 +60,7 @@ class TidySettingsParams(ListName, fields_of=TidySettings):
 
 
 class Lists(Engine):
-    """The routes of the access list, and of tidying."""
+    """Endpoints for the identity access list and for tidy operations."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -68,27 +68,27 @@ class Lists(Engine):
 
     @update("tidy/{list}", writes=False, node="active")
     async def tidy(self, req: Request, p: TidyParams) -> Response:
-        """Remove the expired entries of a list, in the background."""
+        """Remove the expired entries of a list in the background."""
         return tidying(self.sweeper.begin(partial(self._sweep, {_folder(p.list): p.safety_buffer})))
 
     @read("config/tidy/{list}")
     async def read_tidy(self, req: Request, p: ListName) -> dict[str, Any]:
-        """Show when expired entries of a list are removed."""
-        folder = _folder(p.list)
-        if await req.storage.get(f"tidy/{folder}") is None:
+        """Read the periodic tidy settings of a list."""
+        prefix = _folder(p.list)
+        if await req.storage.get(f"tidy/{prefix}") is None:
             raise NotFound
-        return (await self._settings(req.storage, folder)).wire()
+        return (await self._settings(req.storage, prefix)).wire()
 
     @update("config/tidy/{list}")
     async def write_tidy(self, req: Request, p: TidySettingsParams) -> None:
-        """Set when expired entries of a list are removed. A change affects only the settings in the request."""
-        folder = _folder(p.list)
-        settings = (await self._settings(req.storage, folder)).changed(p)
-        req.storage.put(f"tidy/{folder}", settings.dump())
+        """Configure the periodic tidy of a list. Settings that are omitted keep their values."""
+        prefix = _folder(p.list)
+        settings = (await self._settings(req.storage, prefix)).changed(p)
+        req.storage.put(f"tidy/{prefix}", settings.dump())
 
     @delete("config/tidy/{list}")
     async def delete_tidy(self, req: Request, p: ListName) -> None:
-        """Return to the default settings."""
+        """Restore the default tidy settings of a list."""
         req.storage.delete(f"tidy/{_folder(p.list)}")
 
     @list_("identity-accesslist", "identity-whitelist")
@@ -98,29 +98,33 @@ class Lists(Engine):
 
     @read("identity-accesslist/{instance_id}", "identity-whitelist/{instance_id}")
     async def read_instance(self, req: Request, p: InstanceId) -> dict[str, Any]:
-        """Show what is remembered about an instance."""
+        """Read the access list entry of an instance."""
         return shown(await req.storage.get(INSTANCES + p.instance_id))
 
     @delete("identity-accesslist/{instance_id}", "identity-whitelist/{instance_id}")
     async def delete_instance(self, req: Request, p: InstanceId) -> None:
-        """Forget an instance. It can then log in with a new nonce."""
+        """Delete the access list entry of an instance, so that it can log in with a new nonce."""
         req.storage.delete(INSTANCES + p.instance_id)
 
-    async def _settings(self, storage: ReadView, folder: str) -> TidySettings:
-        raw = await storage.get(f"tidy/{folder}")
+    async def _settings(self, storage: ReadView, prefix: str) -> TidySettings:
+        raw = await storage.get(f"tidy/{prefix}")
         return TidySettings() if raw is None else TidySettings.load(raw)
 
     async def _sweep(self, buffers: Mapping[str, int] | None = None) -> int:
-        """Remove expired entries. ``buffers``: the safety buffer of each folder; None: as configured."""
+        """Remove expired entries and return their number.
+
+        ``buffers`` maps the storage prefix of each list to tidy to its safety buffer. None selects the periodic
+        settings.
+        """
         system = self.context.system
         assert system is not None
         removed = 0
         if buffers is None:
             buffers = await system.transact(self._configured)
-        for folder, buffer in buffers.items():
+        for prefix, buffer in buffers.items():
             after = ""
             while True:
-                step = partial(self._sweep_some, folder, self.clock.time() - buffer, after)
+                step = partial(self._sweep_some, prefix, self.clock.time() - buffer, after)
                 count, after = await system.transact(step)
                 removed += count
                 if not after:
@@ -128,25 +132,27 @@ class Lists(Engine):
         return removed
 
     async def _configured(self, storage: View) -> dict[str, int]:
-        """Return the safety buffers of the folders that are tidied periodically."""
-        settings = {folder: await self._settings(storage, folder) for folder in (INSTANCES, TAGS)}
-        return {folder: each.safety_buffer for folder, each in settings.items() if not each.disable_periodic_tidy}
+        """Return the safety buffer of each list that is tidied periodically, by storage prefix."""
+        settings = {prefix: await self._settings(storage, prefix) for prefix in (INSTANCES, TAGS)}
+        return {prefix: tidy.safety_buffer for prefix, tidy in settings.items() if not tidy.disable_periodic_tidy}
 
-    async def _sweep_some(self, folder: str, limit: float, after: str, storage: View) -> tuple[int, str]:
-        """Look at some entries after ``after``, and remove those that expired before ``limit``. Returns the number of
-        removed entries, and the last one seen; empty if there are no more."""
-        names = await storage.list(folder, after, _BATCH)
+    async def _sweep_some(self, prefix: str, cutoff: float, after: str, storage: View) -> tuple[int, str]:
+        """Scan one batch of entries following ``after``, and remove those that expired before ``cutoff``.
+
+        Return the number removed and the last key scanned, which is empty if no entries remain.
+        """
+        names = await storage.list(prefix, after, _BATCH)
         removed = 0
         for name in names:
-            raw = await storage.get(folder + name)
-            if raw is not None and orjson.loads(raw)["expiration_time"] < limit:
-                storage.delete(folder + name)
+            raw = await storage.get(prefix + name)
+            if raw is not None and orjson.loads(raw)["expiration_time"] < cutoff:
+                storage.delete(prefix + name)
                 removed += 1
         return removed, names[-1] if names else ""
 
 
 def shown(raw: bytes | None) -> dict[str, Any]:
-    """Return an entry of a list as a read shows it. Raises NotFound."""
+    """Decode a list entry for an API response, with RFC 3339 timestamps. Raises NotFound if ``raw`` is None."""
     if raw is None:
         raise NotFound
     entry: Mapping[str, Any] = orjson.loads(raw)
@@ -154,6 +160,7 @@ def shown(raw: bytes | None) -> dict[str, Any]:
 
 
 def _folder(name: str) -> str:
+    """Return the storage prefix of the list with this name. Raises UnsupportedPath if there is no such list."""
     if name not in _FOLDERS:
         raise UnsupportedPath
     return _FOLDERS[name]

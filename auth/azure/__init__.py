@@ -1,7 +1,7 @@
-"""The ``azure`` auth method: managed identities and service principals log in with a token of their tenant.
+"""The ``azure`` auth method: managed identities and service principals log in with an access token from their tenant.
 
-``config`` stores how to reach Azure, and ``roles`` who may log in. For a login, ``tokens`` verifies the token, and
-``machines`` the machine of the identity. ``resources`` asks Azure.
+``config`` stores the Azure connection settings, and ``roles`` defines who may log in. During a login, ``tokens``
+verifies the token and ``machines`` verifies the identity's machine. ``resources`` queries Azure Resource Manager.
 """
 
 from .login import AzureLogins

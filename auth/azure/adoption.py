@@ -1,4 +1,4 @@
-"""Takes over the configuration and the roles of Vault and OpenBao."""
+"""Migrates the configuration and roles of the ``azure`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -33,13 +33,17 @@ async def adopt(engine: AzureLogins, old: OldMount, new: NewMount) -> None:
 
 
 async def _schedule_rotation(view: View, engine: AzureLogins) -> None:
+    """Schedule the next automatic rotation of the migrated client secret."""
     config = await engine.config(view)
     if config is not None:
         engine.keep(view, config, config.scheduled(config, engine.clock.time()))
 
 
 def _secret(config: Mapping[str, Any]) -> Mapping[str, Any]:
-    """If a rotation was interrupted, the old secret may have been deleted already, but the new one is valid."""
+    """Return the client secret and its TTL from an old configuration.
+
+    A pending new secret takes precedence: after an interrupted rotation it is valid, but the old one may be deleted.
+    """
     return {
         "client_secret": config.get("new_client_secret") or config.get("client_secret") or "",
         "root_password_ttl": seconds(config.get("root_password_ttl")) or Config().root_password_ttl,

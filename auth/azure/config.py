@@ -1,4 +1,4 @@
-"""How to reach Azure, and for whom its tokens must be: ``config``."""
+"""The Azure connection settings and the expected token audience (``config``)."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from ...framework.stored_config import KEY
 from ...framework.wire import SIGNED_SECONDS
 
 _IN_NANOSECONDS = ("retry_delay", "max_retry_delay")
-"""As in Vault, these are given in seconds and shown in nanoseconds. Terraform converts them."""
+"""As in Vault, these are written in seconds but read in nanoseconds. Terraform converts them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Config(AzureAccess):
-    """The configuration as stored. In the one that ``complete`` returns, nothing that Azure needs is missing."""
+    """The stored configuration. ``with_defaults`` fills in missing settings from the environment."""
 
     resource: Annotated[str, Field("The resource for which clients request their tokens: the claim aud.")] = ""
     max_retries: Annotated[int, Field("How often a failed request to Azure is repeated, if there is time.")] = 3
@@ -51,20 +51,20 @@ class ConfigParams(Params, fields_of=Config):
 
 
 class Configured(RotatedApplication[Config]):
-    """The routes of the configuration."""
+    """Configuration endpoints."""
 
     record = Config
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how Azure is reached, without the secret."""
+        """Read the Azure configuration, without the client secret."""
         config = existing(await self.config(req.storage))
-        shown = config.wire()
-        return shown | {name: shown[name] * 10**9 for name in _IN_NANOSECONDS}
+        data = config.wire()
+        return data | {name: data[name] * 10**9 for name in _IN_NANOSECONDS}
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Set how Azure is reached. A change affects only the settings in the request."""
+        """Configure the connection to Azure. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
         config = old.written(p, self.clock.time())
         config.complete()

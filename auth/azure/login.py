@@ -1,4 +1,4 @@
-"""Logins with an access token of Microsoft's identity platform."""
+"""Login with an access token from the Microsoft identity platform."""
 
 from __future__ import annotations
 
@@ -72,8 +72,10 @@ class AzureLogins(Roles):
             await self._known[1].close()
 
     async def azure(self, storage: ReadView) -> tuple[Config, KeySet, Resources]:
-        """Return the configuration, the keys of the tenant and its resources. They are reused until the
-        configuration changes."""
+        """Return the configuration, the tenant's signing keys and a Resource Manager client.
+
+        They are cached until the configuration changes.
+        """
         config = (await self.config(storage) or Config()).complete()
         if self._known is None or self._known[0] != config:
             await self._close_keys()
@@ -87,12 +89,12 @@ class AzureLogins(Roles):
 
 def _check_identity(role: Role, identity: Identity) -> None:
     """Raise InvalidRequest unless the role allows the identity."""
-    for allowed, own, problem in (
+    for allowed, values, message in (
         (
             role.bound_service_principal_ids, [identity.principal],
             f"service principal not authorized: {identity.principal}",
         ),
         (role.bound_group_ids, identity.groups, "groups not authorized"),
     ):  # fmt: skip
-        if allowed and allowed != ("*",) and not includes(allowed, *own):
-            raise InvalidRequest(problem)
+        if allowed and allowed != ("*",) and not includes(allowed, *values):
+            raise InvalidRequest(message)

@@ -1,4 +1,4 @@
-"""Whether an identity belongs to a machine that a role allows, or is itself in an allowed resource group."""
+"""Checks that an identity belongs to a machine that a role allows, or is itself in an allowed resource group."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from .tokens import Identity
 
 
 async def confirmed(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
-    """Return the metadata for a login with the parameters ``p``. All of it is confirmed by Azure.
+    """Verify with Azure the machine named in the login parameters ``p``, and return the login metadata.
 
-    Pods in AKS have identities of their own, and not that of their machine. Such an identity is allowed if the resource
-    group to which it belongs itself is. Raises InvalidRequest.
+    Pods in AKS have their own identities, not that of their machine. Such an identity is accepted if it belongs to an
+    allowed resource group. Raises InvalidRequest if verification fails.
     """
     subscription, group = p.subscription_id, p.resource_group_name
     if not (subscription and group):
@@ -26,38 +26,41 @@ async def confirmed(resources: Resources, role: Role, p: Any, identity: Identity
         return await _of_machine(resources, role, p, identity)
     except InvalidRequest:
         if not (role.bound_locations or role.bound_scale_sets):
-            for each in role.bound_resource_groups or (group,):
-                if await resources.has_identity(subscription, each, identity.principal, identity.application):
-                    return {"subscription_id": subscription, "resource_group_name": each}
+            for candidate in role.bound_resource_groups or (group,):
+                if await resources.has_identity(subscription, candidate, identity.principal, identity.application):
+                    return {"subscription_id": subscription, "resource_group_name": candidate}
         raise
 
 
 async def _of_machine(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
+    """Check that the named VM, scale set or resource has the identity and is allowed by the role. Return its
+    metadata.
+    """
     subscription, group = p.subscription_id, p.resource_group_name
-    for allowed, value, what in (
+    for allowed, value, label in (
         (role.bound_resource_groups, group, "resource group"),
         (role.bound_scale_sets, p.vmss_name, "scale set"),
     ):
         if allowed and not includes(allowed, value):
-            raise InvalidRequest(f"{what} not authorized")
+            raise InvalidRequest(f"{label} not authorized")
     if p.vmss_name:
         name, value = "vmss_name", p.vmss_name
-        found = await resources.machine(subscription, group, "virtualMachineScaleSets", value)
+        resource = await resources.machine(subscription, group, "virtualMachineScaleSets", value)
     elif p.vm_name:
         name, value = "vm_name", p.vm_name
-        found = await resources.machine(subscription, group, "virtualMachines", value)
+        resource = await resources.machine(subscription, group, "virtualMachines", value)
     elif p.resource_id:
         name, value = "resource_id", p.resource_id
-        found = await resources.resource(subscription, group, value)
+        resource = await resources.resource(subscription, group, value)
     else:
         raise InvalidRequest("vm_name, vmss_name or resource_id is required")
-    if identity.principal not in found.principals:
+    if identity.principal not in resource.principals:
         raise InvalidRequest("token object id does not match expected identities")
-    if role.bound_locations and not includes(role.bound_locations, found.location):
+    if role.bound_locations and not includes(role.bound_locations, resource.location):
         raise InvalidRequest("location not authorized")
     return {"subscription_id": subscription, "resource_group_name": group, name: value}
 
 
 def includes(allowed: tuple[str, ...], *values: str) -> bool:
-    """Return whether one of the values is allowed. Azure's names are not case-sensitive."""
-    return bool({value.lower() for value in values} & {each.lower() for each in allowed})
+    """Return whether any of the values is allowed, ignoring case as Azure does."""
+    return bool({value.lower() for value in values} & {name.lower() for name in allowed})

@@ -1,4 +1,4 @@
-"""Questions to Azure's Resource Manager: which identities a machine or another resource has."""
+"""Queries Azure Resource Manager for the managed identities of virtual machines and other resources."""
 
 from __future__ import annotations
 
@@ -10,70 +10,75 @@ from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 
 _ID = re.compile(r"/subscriptions/([^/]+)/resourceGroups/([^/]+)/providers/([^/]+)/([^/]+)/[^/]+(/[^/]+/[^/]+)*", re.I)
-_COMPUTE, _PROVIDERS, _IDENTITIES = "2022-03-01", "2021-04-01", "2023-01-31"  # versions of APIs
+_COMPUTE, _PROVIDERS, _IDENTITIES = "2022-03-01", "2021-04-01", "2023-01-31"  # API versions.
 
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """A resource, such as a virtual machine. ``principals``: the object ids of its identities."""
+    """An Azure resource, such as a virtual machine. ``principals`` holds the object IDs of its identities."""
 
     location: str
     principals: frozenset[str]
 
 
 class Resources:
-    """The resources that the application in the configuration may see."""
+    """Looks up the Azure resources that are visible to the configured application."""
 
     def __init__(self, azure: AzureClient) -> None:
         self._azure, self._api = azure, azure.access.management_endpoint
 
     async def machine(self, subscription: str, group: str, kind: str, name: str) -> Resource:
-        """Look up a virtual machine or a scale set. Raises InvalidRequest."""
+        """Look up a virtual machine or a scale set. Raises InvalidRequest on failure."""
         path = f"/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.Compute/{kind}/{name}"
         return await self._resource(path, _COMPUTE)
 
     async def resource(self, subscription: str, group: str, id: str) -> Resource:
-        """Look up any resource by its id. Raises InvalidRequest, also if it is elsewhere."""
-        found = _ID.fullmatch(id)
-        if found is None:
+        """Look up any resource by ID. Raises InvalidRequest on failure, or if it is outside the subscription and
+        group.
+        """
+        match = _ID.fullmatch(id)
+        if match is None:
             raise InvalidRequest("resource_id is not the id of an Azure resource")
-        if (found[1].lower(), found[2].lower()) != (subscription.lower(), group.lower()):
+        if (match[1].lower(), match[2].lower()) != (subscription.lower(), group.lower()):
             raise InvalidRequest("resource_id is not in subscription_id and resource_group_name")
-        return await self._resource(id, await self._version(subscription, found[3], found[4]))
+        return await self._resource(id, await self._version(subscription, match[3], match[4]))
 
     async def has_identity(self, subscription: str, group: str, principal: str, application: str) -> bool:
-        """Return whether a resource group contains a managed identity with this object id or client id."""
+        """Return whether a resource group contains a managed identity with this object ID or client ID."""
         path = f"/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.ManagedIdentity"
         try:
-            async for each in self._azure.each(
+            async for identity in self._azure.each(
                 self._api, f"{path}/userAssignedIdentities", {"api-version": _IDENTITIES}
             ):
-                known = each.get("properties", {})
-                if principal == known.get("principalId") or (application and application == known.get("clientId")):
+                properties = identity.get("properties", {})
+                if principal == properties.get("principalId") or (
+                    application and application == properties.get("clientId")
+                ):
                     return True
-        except ApiError:  # there is no such group, or the application may not list it
+        except ApiError:  # The group does not exist, or the application is not allowed to list it.
             pass
         return False
 
     async def _resource(self, path: str, version: str) -> Resource:
-        found = await self._azure.ask("GET", self._api, path, {"api-version": version})
-        identity = found.get("identity")
+        """Fetch a resource and the object IDs of its identities. Raises InvalidRequest if it has no identity."""
+        resource = await self._azure.ask("GET", self._api, path, {"api-version": version})
+        identity = resource.get("identity")
         if not isinstance(identity, dict):
             raise InvalidRequest("the resource has no identity")
         principals = {identity.get("principalId")}
         for id, user in (identity.get("userAssignedIdentities") or {}).items():
             principal = user.get("principalId")
-            if not principal:  # in flexible scale sets
-                asked = await self._azure.ask("GET", self._api, id, {"api-version": _IDENTITIES})
-                principal = asked.get("properties", {}).get("principalId")
+            if not principal:  # Flexible scale sets omit it.
+                user_identity = await self._azure.ask("GET", self._api, id, {"api-version": _IDENTITIES})
+                principal = user_identity.get("properties", {}).get("principalId")
             principals.add(principal)
-        return Resource(str(found.get("location", "")), frozenset(filter(None, principals)))
+        return Resource(str(resource.get("location", "")), frozenset(filter(None, principals)))
 
     async def _version(self, subscription: str, provider: str, kind: str) -> str:
-        """Return the newest version of the API for a type of resources."""
+        """Return the newest stable API version for a resource type."""
         path = f"/subscriptions/{subscription}/providers/{provider}"
-        known = await self._azure.ask("GET", self._api, path, {"api-version": _PROVIDERS})
-        for each in known.get("resourceTypes", ()):
-            if each.get("resourceType", "").lower() == kind.lower():
-                return next((str(name) for name in each["apiVersions"] if "preview" not in name), _COMPUTE)
+        provider_info = await self._azure.ask("GET", self._api, path, {"api-version": _PROVIDERS})
+        for resource_type in provider_info.get("resourceTypes", ()):
+            if resource_type.get("resourceType", "").lower() == kind.lower():
+                return next((str(name) for name in resource_type["apiVersions"] if "preview" not in name), _COMPUTE)
         return _COMPUTE

@@ -1,4 +1,4 @@
-"""Roles: which identities may log in, and the settings of their tokens. ``role/NAME``."""
+"""Roles (``role/NAME``), which define the identities that may log in, and their token settings."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .config import Configured
 
 @dataclass(frozen=True, slots=True)
 class Role(StoredRole):
-    """A role as stored."""
+    """A stored role."""
 
     bound_service_principal_ids: Annotated[
         tuple[str, ...], Field("Object ids of service principals and managed identities; * for all.", LIMITS)
@@ -34,13 +34,13 @@ class Role(StoredRole):
 
     @property
     def of_machines(self) -> bool:
-        """Whether the role restricts the machines, which must then be looked up."""
+        """Whether the role has constraints on the machine, which must then be looked up in Azure."""
         return bool(
             self.bound_subscription_ids or self.bound_resource_groups or self.bound_locations or self.bound_scale_sets
         )
 
     def check(self) -> None:
-        """Raise InvalidRequest if the role allows everybody."""
+        """Raise InvalidRequest if the role would allow any identity."""
         if not (self.bound_service_principal_ids or self.bound_group_ids or self.of_machines):
             raise InvalidRequest("must have at least one bound constraint when creating/updating a role")
         if self.bound_service_principal_ids == self.bound_group_ids == ("*",):
@@ -52,11 +52,11 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "num_use
 
 
 class Roles(StoredRoles[Role], Configured):
-    """The routes of roles."""
+    """Role endpoints."""
 
     stored = Role
 
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
-        """Create or change a role. A change affects only the settings in the request."""
+        """Create or update a role. Settings that are omitted keep their values."""
         await self.change(req, p)

@@ -1,8 +1,8 @@
-"""Access tokens of Microsoft's identity platform, in both versions
-(learn.microsoft.com/entra/identity-platform/access-token-claims-reference).
+"""Verifies v1.0 and v2.0 access tokens of the Microsoft identity platform.
 
-An application that stands for Caveau in Azure has a version in its manifest (requestedAccessTokenVersion), and all
-clients get this one. Version 2.0 has another issuer, and its audience is always the client id of the application.
+The manifest of the application that represents Caveau in Azure selects the version for all clients
+(requestedAccessTokenVersion). Version 2.0 has a different issuer, and its audience is always the application's client
+ID. See learn.microsoft.com/entra/identity-platform/access-token-claims-reference.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """``principal``: the object id of a managed identity or service principal. ``application``: its client id."""
+    """A managed identity or service principal. ``principal`` is its object ID, and ``application`` its client ID."""
 
     principal: str
     application: str
@@ -30,28 +30,31 @@ class Identity:
 
 
 async def identify(config: Config, keys: KeySet, clock: Clock, token: str) -> Identity:
-    """Verify a token. Raises InvalidRequest."""
-    found = await keys.verify(token)
-    second = f"https://{cloud(config.environment).login}/{keys.issuer.rstrip('/').rpartition('/')[2]}/v2.0"
-    if found.get("iss") not in (keys.issuer, second):
+    """Verify an access token and return its identity. Raises InvalidRequest if the token is invalid."""
+    payload = await keys.verify(token)
+    v2_issuer = f"https://{cloud(config.environment).login}/{keys.issuer.rstrip('/').rpartition('/')[2]}/v2.0"
+    if payload.get("iss") not in (keys.issuer, v2_issuer):
         raise claims.invalid("invalid issuer (iss) claim")
     try:
-        claims.check_audience(found, _audiences(config.resource))
+        claims.check_audience(payload, _audiences(config.resource))
     except InvalidRequest as error:
-        if found["iss"] != second:
+        if payload["iss"] != v2_issuer:
             raise
-        raise InvalidRequest(f"{error}: set resource to the client id of the application, {found.get('aud')}") from None
-    claims.check_times(found, clock.time(), 0, 0, 0)
+        raise InvalidRequest(
+            f"{error}: set resource to the client id of the application, {payload.get('aud')}"
+        ) from None
+    claims.check_times(payload, clock.time(), 0, 0, 0)
     return Identity(
-        claims.user(found, "oid", pointer=False),
-        str(found.get("appid") or found.get("azp") or ""),
-        claims.groups(found, "groups") or [] if "groups" in found else [],
+        claims.user(payload, "oid", pointer=False),
+        str(payload.get("appid") or payload.get("azp") or ""),
+        claims.groups(payload, "groups") or [] if "groups" in payload else [],
     )
 
 
 def _audiences(resource: str) -> tuple[str, ...]:
-    """Return the forms in which tokens name a resource: its URI with or without a slash, or the id that the usual URI
-    of an application contains."""
+    """Return the audiences that can denote a resource: its URI with or without a slash, and its application ID
+    forms.
+    """
     name = resource.rstrip("/")
     id = name.lower().removeprefix("api://").removeprefix("spn:")
     forms = (id, f"api://{id}", f"spn:{id}") if _ID.fullmatch(id) else ()

@@ -1,8 +1,8 @@
-"""The ``cert`` auth method: logins with the TLS certificate of the client.
+"""The ``cert`` auth method: login with a TLS client certificate.
 
-``certs`` stores which certificates may log in. ``chains`` finds the CA that has signed a certificate, and ``matching``
-compares its names with these entries. ``crls`` and ``ocsp`` check whether it was revoked. ``login`` contains the login
-route, which uses the other modules.
+``certs`` stores the certificate roles (entries), ``chains`` builds the chain to a trusted CA, and ``matching`` checks a
+certificate against the constraints of an entry. ``crls`` and ``ocsp`` check for revocation. ``login`` combines them in
+the login endpoint.
 """
 
 from .login import CertLogins

@@ -1,4 +1,4 @@
-"""Takes over the entries, settings and revocation lists of Vault and OpenBao."""
+"""Migrates the certificate roles, configuration and CRLs of the ``cert`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -41,6 +41,8 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
 
 
 def _crl(old: Mapping[str, Any]) -> Crl:
-    """The old server has kept only the serial numbers of a list."""
+    """Convert a CRL entry of the old server, which stores only the revoked serial numbers and the distribution
+    point.
+    """
     source = old.get("cdp") or {}
     return Crl(frozenset(old.get("serials") or ()), source.get("url") or "", moment(source.get("valid_until")))

@@ -1,4 +1,4 @@
-"""The certificates that may log in (``certs/NAME``), and the settings of the auth method (``config``)."""
+"""Certificate roles (``certs/NAME``), which define the certificates that may log in, and the ``config`` endpoint."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _MOST_RETRIES = 100
 
 @lru_cache(1000)
 def trusted(text: str) -> tuple[x509.Certificate, ...]:
-    """Parse certificates in PEM, or one in base64 without the lines of PEM around it. Raises InvalidRequest."""
+    """Parse PEM certificates, or one base64 certificate without PEM armor. Raises InvalidRequest if malformed."""
     try:
         if "-----BEGIN" not in text:
             return (x509.load_der_x509_certificate(decode("".join(text.split()))),)
@@ -38,10 +38,17 @@ def trusted(text: str) -> tuple[x509.Certificate, ...]:
 
 @lru_cache(1000)
 def anchors(text: str) -> tuple[x509.Certificate, ...]:
-    """Return the certificates that an entry with this ``certificate`` trusts. If the first one is that of a client, the
-    CAs after it are only its chain, whose other clients are not meant."""
-    found = trusted(text)
-    return found if is_authority(found[0]) else tuple(each for each in found if not is_authority(each))
+    """Return the trust anchors in the ``certificate`` setting of an entry.
+
+    If the first certificate is a leaf, the CAs after it are only its chain. They are excluded, so that other
+    certificates they issued are not trusted.
+    """
+    certificates = trusted(text)
+    return (
+        certificates
+        if is_authority(certificates[0])
+        else tuple(certificate for certificate in certificates if not is_authority(certificate))
+    )
 
 
 class EntryName(Params):
@@ -50,7 +57,7 @@ class EntryName(Params):
 
 @dataclass(frozen=True, slots=True)
 class Entry(StoredRole):
-    """An entry of ``certs/`` as stored."""
+    """A stored certificate role, under ``certs/``."""
 
     certificate: Annotated[
         str,
@@ -91,7 +98,7 @@ class Entry(StoredRole):
 
     @property
     def signers(self) -> tuple[x509.Certificate, ...]:
-        """Further certificates that may sign OCSP answers. Raises InvalidRequest."""
+        """Additional certificates that may sign OCSP responses. Raises InvalidRequest if they cannot be parsed."""
         return trusted(decode_text(self.ocsp_ca_certificates)) if self.ocsp_ca_certificates else ()
 
     @property
@@ -104,7 +111,7 @@ class Entry(StoredRole):
         if not self.certificate:
             raise InvalidRequest("failed to parse certificate")
         trusted(self.certificate)
-        self.signers  # noqa: B018  # parses them
+        self.signers  # noqa: B018  # Raises if they cannot be parsed.
 
 
 class EntryParams(EntryName, TokenParams, fields_of=Entry, old=("bound_cidrs", "max_ttl", "period", "policies", "ttl")):
@@ -113,7 +120,7 @@ class EntryParams(EntryName, TokenParams, fields_of=Entry, old=("bound_cidrs", "
 
 @dataclass(frozen=True, slots=True)
 class Config(Settings):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     disable_binding: Annotated[
         bool, Field("Whether a token can be renewed without the certificate that was used to log in.")
@@ -135,7 +142,7 @@ class ConfigParams(Params, fields_of=Config):
 
 
 class Entries(Engine):
-    """The routes of entries and of the configuration."""
+    """Endpoints for certificate roles and the configuration."""
 
     _entries = Memo(lambda key, raw: Entry.load(raw), 1000)
 
@@ -149,22 +156,22 @@ class Entries(Engine):
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the settings of the auth method."""
+        """Read the configuration."""
         return (await self.settings(req.storage)).wire()
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> None:
-        """Change the settings of the auth method. Settings that are missing stay as they are."""
+        """Update the configuration. Settings that are omitted keep their values."""
         req.storage.put("config", (await self.settings(req.storage)).changed(p).dump())
 
     @list_("certs")
     async def list_entries(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the entries."""
+        """List the certificate roles."""
         return await listed(req, "cert/", p)
 
     @read("certs/{name}")
     async def read_entry(self, req: Request, p: EntryName) -> dict[str, Any]:
-        """Show an entry."""
+        """Read a certificate role."""
         entry = await self.entry(req.storage, p.name)
         if entry is None:
             raise NotFound
@@ -172,11 +179,11 @@ class Entries(Engine):
 
     @update("certs/{name}")
     async def write_entry(self, req: Request, p: EntryParams) -> None:
-        """Create or change an entry. A change affects only the settings in the request."""
+        """Create or update a certificate role. Settings that are omitted keep their values."""
         entry = await self.entry(req.storage, p.name) or Entry()
         req.storage.put(f"cert/{p.name}", entry.changed(p, req.data).dump())
 
     @delete("certs/{name}", loses="nothing")
     async def delete_entry(self, req: Request, p: EntryName) -> None:
-        """Delete an entry. Tokens from earlier logins remain valid, but cannot be renewed."""
+        """Delete a certificate role. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"cert/{p.name}")

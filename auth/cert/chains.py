@@ -34,16 +34,22 @@ _SIGNATURES = {
 _NAMES = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIdentifier)
 """Name constraints for other kinds of names are not supported."""
 _MOST_SENT = 8
-"""Intermediate CAs that are tried where they are checked here; ``cryptography`` follows as many."""
+"""The number of intermediate CAs that the fallback chain builder considers, matching the limit of ``cryptography``."""
 _UNREADABLE = (ValueError, TypeError, KeyError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
-"""What ``cryptography`` raises for extensions that are damaged, or have values of an unsupported type."""
+"""The exceptions that ``cryptography`` raises for malformed extensions or unsupported value types."""
 
 
 def chain(
-    certificate: x509.Certificate, sent: Sequence[x509.Certificate], anchors: Sequence[x509.Certificate], now: datetime
+    certificate: x509.Certificate,
+    intermediates: Sequence[x509.Certificate],
+    anchors: Sequence[x509.Certificate],
+    now: datetime,
 ) -> list[x509.Certificate]:
-    """Return the chain from the certificate to one of ``anchors``, or an empty list. ``sent``: intermediate CAs that
-    the client has sent. The certificate can itself be an anchor, if it has not expired."""
+    """Return the chain from a client certificate to one of ``anchors``, or an empty list if there is none.
+
+    ``intermediates`` are the CA certificates that the client sent. The certificate can itself be an anchor, if it has
+    not expired.
+    """
     if not _is_readable(certificate):
         return []
     extensions = ExtensionPolicy.permit_all().may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, _for_clients)
@@ -59,42 +65,51 @@ def chain(
         )
     )
     try:
-        return builder.build_client_verifier().verify(certificate, list(sent)).chain
+        return builder.build_client_verifier().verify(certificate, list(intermediates)).chain
     except VerificationError:
-        return _unusual_chain(certificate, sent, anchors, now)
+        return _unusual_chain(certificate, intermediates, anchors, now)
 
 
 def _for_clients(policy: Policy, certificate: x509.Certificate, usage: x509.ExtendedKeyUsage | None) -> None:
-    """Raise ValueError if the certificate is only for other purposes, such as for servers. That of a CA limits those
-    that it signs."""
+    """Raise ValueError if the extended key usage excludes client authentication.
+
+    The extended key usage of a CA also restricts the certificates that it issues.
+    """
     if usage is not None and _CLIENTS.isdisjoint(usage):
         raise ValueError("not for clients")
 
 
 def _for_issuers(policy: Policy, certificate: x509.Certificate, usage: x509.KeyUsage | None) -> None:
-    """Raise ValueError if the key of a CA is only for other purposes, such as for signing CRLs."""
+    """Raise ValueError if the key usage of a CA excludes signing certificates."""
     if usage is not None and not usage.key_cert_sign:
         raise ValueError("not for signing certificates")
 
 
 def _unusual_chain(
-    certificate: x509.Certificate, sent: Sequence[x509.Certificate], anchors: Sequence[x509.Certificate], now: datetime
+    certificate: x509.Certificate,
+    intermediates: Sequence[x509.Certificate],
+    anchors: Sequence[x509.Certificate],
+    now: datetime,
 ) -> list[x509.Certificate]:
-    """Return the chain of a certificate, or an empty list, if the chain has something that ``cryptography`` refuses, as
-    some browsers do: Ed25519, version 1, or name constraints such as ``.example.com``. ``openssl x509 -req`` creates
-    certificates of version 1."""
+    """Build a chain that ``cryptography`` does not support, or return an empty list.
+
+    Like some browsers, ``cryptography`` rejects Ed25519, X.509 version 1 (which ``openssl x509 -req`` creates) and name
+    constraints such as ``.example.com``. Only chains that use one of these features are returned.
+    """
     if not _usable(certificate, now):
         return []
     if certificate in anchors:
         return [certificate] if _is_unusual(certificate) else []
     paths = [[certificate]]
-    left = [each for each in sent[:_MOST_SENT] if _is_readable(each) and _usable(each, now)]
+    unused = [
+        candidate for candidate in intermediates[:_MOST_SENT] if _is_readable(candidate) and _usable(candidate, now)
+    ]
     for path in paths:
-        for issuer in [*anchors, *left]:
+        for issuer in [*anchors, *unused]:
             if not _has_issued(issuer, path, now):
                 continue
             if issuer not in anchors:
-                left.remove(issuer)
+                unused.remove(issuer)
                 paths.append([*path, issuer])
             elif any(map(_is_unusual, [*path, issuer])):
                 return [*path, issuer]
@@ -102,14 +117,15 @@ def _unusual_chain(
 
 
 def is_authority(certificate: x509.Certificate) -> bool:
-    """Return whether this is the certificate of a CA."""
+    """Return whether the certificate is a CA certificate."""
     if not _is_readable(certificate):
         return False
-    constraints = [each.value for each in certificate.extensions if isinstance(each.value, x509.BasicConstraints)]
-    return any(each.ca for each in constraints)
+    constraints = [ext.value for ext in certificate.extensions if isinstance(ext.value, x509.BasicConstraints)]
+    return any(constraint.ca for constraint in constraints)
 
 
 def _is_readable(certificate: x509.Certificate) -> bool:
+    """Return whether the certificate's extensions can be parsed."""
     try:
         len(certificate.extensions)
     except _UNREADABLE:
@@ -118,27 +134,31 @@ def _is_readable(certificate: x509.Certificate) -> bool:
 
 
 def _is_unusual(certificate: x509.Certificate) -> bool:
+    """Return whether the certificate is X.509 version 1, is signed with Ed25519, or has name constraints."""
     return (
         certificate.version == x509.Version.v1
         or certificate.signature_algorithm_oid == SignatureAlgorithmOID.ED25519
-        or any(isinstance(each.value, x509.NameConstraints) for each in certificate.extensions)
+        or any(isinstance(ext.value, x509.NameConstraints) for ext in certificate.extensions)
     )
 
 
 def _usable(certificate: x509.Certificate, now: datetime) -> bool:
-    """Return whether a client or an intermediate CA can have this certificate now, whoever has signed it."""
-    extensions = {each.oid: each for each in certificate.extensions}
+    """Return whether a leaf or intermediate certificate is acceptable at ``now``, regardless of its issuer.
+
+    Checks the signature algorithm, validity period, extended key usage and critical extensions.
+    """
+    extensions = {ext.oid: ext for ext in certificate.extensions}
     usage = extensions.get(ExtensionOID.EXTENDED_KEY_USAGE)
     return (
         certificate.signature_algorithm_oid in _SIGNATURES
         and _valid(certificate, now)
         and (usage is None or not _CLIENTS.isdisjoint(usage.value))
-        and not any(each.critical and oid not in _PROCESSED for oid, each in extensions.items())
+        and not any(ext.critical and oid not in _PROCESSED for oid, ext in extensions.items())
     )
 
 
 def _has_issued(issuer: x509.Certificate, path: Sequence[x509.Certificate], now: datetime) -> bool:
-    """Return whether the last certificate in ``path``, which begins with that of the client, is signed by this one."""
+    """Return whether ``issuer`` is a valid CA for ``path`` (leaf first) and has signed its last certificate."""
     with suppress(InvalidSignature, *_UNREADABLE):
         if _valid(issuer, now) and _may_issue(issuer, path):
             path[-1].verify_directly_issued_by(issuer)
@@ -150,9 +170,11 @@ def _valid(certificate: x509.Certificate, now: datetime) -> bool:
     return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
 
 
-def _may_issue(authority: x509.Certificate, path: Sequence[x509.Certificate]) -> bool:
-    """Return whether this is the certificate of a CA for clients that allows what is below it."""
-    extensions = {type(each.value): each.value for each in authority.extensions}
+def _may_issue(issuer: x509.Certificate, path: Sequence[x509.Certificate]) -> bool:
+    """Return whether the basic constraints, key usages and name constraints of a CA allow the chain ``path`` below
+    it.
+    """
+    extensions = {type(ext.value): ext.value for ext in issuer.extensions}
     constraints, usage = extensions.get(x509.BasicConstraints), extensions.get(x509.KeyUsage)
     purposes, names = extensions.get(x509.ExtendedKeyUsage), extensions.get(x509.NameConstraints)
     return (
@@ -165,12 +187,16 @@ def _may_issue(authority: x509.Certificate, path: Sequence[x509.Certificate]) ->
     )
 
 
-def _allow(limits: x509.NameConstraints, path: Sequence[x509.Certificate]) -> bool:
-    every = [*(limits.permitted_subtrees or ()), *(limits.excluded_subtrees or ())]
-    return all(isinstance(each, _NAMES) for each in every) and not any(forbidden(_names(each), limits) for each in path)
+def _allow(constraints: x509.NameConstraints, path: Sequence[x509.Certificate]) -> bool:
+    """Return whether all name constraints are of supported types and every certificate in ``path`` satisfies them."""
+    subtrees = [*(constraints.permitted_subtrees or ()), *(constraints.excluded_subtrees or ())]
+    return all(isinstance(item, _NAMES) for item in subtrees) and not any(
+        forbidden(_names(item), constraints) for item in path
+    )
 
 
 def _names(certificate: x509.Certificate) -> Mapping[type[x509.GeneralName], Sequence[Any]]:
+    """Return the subject alternative names of a certificate, by type."""
     for extension in certificate.extensions:
         if isinstance(extension.value, x509.SubjectAlternativeName):
             return {kind: extension.value.get_values_for_type(kind) for kind in _NAMES}

@@ -23,9 +23,9 @@ from ..refreshing import Refreshing
 from .certs import Entries
 
 _BEGIN = b"-----BEGIN X509 CRL-----"
-_LONGEST = 10 << 20  # bytes
-_AGAIN = 60.0  # minimum number of seconds between two attempts to fetch a list
-_PATIENCE = 5.0  # how many seconds logins wait for a list that replaces an outdated one
+_LONGEST = 10 << 20
+_AGAIN = 60.0  # Minimum time between attempts to fetch a CRL.
+_PATIENCE = 5.0  # How long a login waits for an outdated CRL to be refreshed.
 
 
 class CrlName(Params):
@@ -39,7 +39,7 @@ class CrlParams(CrlName):
 
 @dataclass(frozen=True, slots=True)
 class Crl:
-    """A list as stored. ``ends``: time of the next update, in seconds since the epoch; 0: there may always be one."""
+    """A stored CRL. ``ends`` is the Unix time of its next update, or 0 if it names none and may change at any time."""
 
     serials: frozenset[str] = frozenset()
     url: str = ""
@@ -55,19 +55,19 @@ def _decode(key: str, raw: bytes) -> Crl:
 
 
 class Crls(Entries):
-    """The routes of revocation lists."""
+    """CRL endpoints and revocation checks."""
 
     _lists = Memo(_decode, 100)
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.client = HttpClient()
-        self._refreshing: dict[tuple[str, str], Refreshing] = {}  # by name and URL
-        self._newer: dict[tuple[str, str], Crl] = {}  # lists that replace stored ones
+        self._refreshing: dict[tuple[str, str], Refreshing] = {}  # By name and URL.
+        self._newer: dict[tuple[str, str], Crl] = {}  # Fetched CRLs that supersede the stored ones.
 
     async def cleanup(self) -> None:
-        for each in self._refreshing.values():
-            await each.close()
+        for refresher in self._refreshing.values():
+            await refresher.close()
         await self.client.close()
 
     async def crl(self, storage: ReadView, name: str) -> Crl | None:
@@ -75,23 +75,24 @@ class Crls(Entries):
         return None if raw is None else self._lists(f"{self.context.uuid}/{name}", raw)
 
     async def revoked(self, req: Request, path: Sequence[x509.Certificate]) -> bool:
-        """Return whether a list revokes one of the certificates in the chain. Outdated lists are first fetched again
-        from their URL."""
-        serials, now = {str(each.serial_number) for each in path}, self.clock.time()
+        """Return whether any CRL revokes a certificate in the chain. Outdated CRLs are first refreshed from their
+        URL.
+        """
+        serials, now = {str(certificate.serial_number) for certificate in path}, self.clock.time()
         for name in await req.storage.list("crl/"):
-            found = await self.crl(req.storage, name)
-            if found is None:
+            crl = await self.crl(req.storage, name)
+            if crl is None:
                 continue
-            if found.url and found.ends <= now:
-                found = await self._newest(name, found)
+            if crl.url and crl.ends <= now:
+                crl = await self._newest(name, crl)
             else:
-                self._newer.pop((name, found.url), None)  # it is stored now
-            if not serials.isdisjoint(found.serials):
+                self._newer.pop((name, crl.url), None)  # The stored CRL is up to date again.
+            if not serials.isdisjoint(crl.serials):
                 return True
         return False
 
     async def _newest(self, name: str, old: Crl) -> Crl:
-        """Return the list that replaces an outdated one. If it cannot be fetched, the old one is better than none."""
+        """Refresh an outdated CRL and return the newest version available, which is ``old`` if fetching fails."""
         key = name, old.url
         if key not in self._refreshing:
             self._refreshing[key] = Refreshing(self.clock, _AGAIN, _PATIENCE)
@@ -99,74 +100,74 @@ class Crls(Entries):
         return self._newer.get(key, old)
 
     async def _fetch_again(self, name: str, url: str) -> None:
-        """Fetch an outdated list. It is stored in a transaction of its own, because a refused login stores nothing."""
-        found = self._newer[name, url] = await self._fetch(url)
+        """Fetch an outdated CRL and store it in a separate transaction, since a failed login commits nothing."""
+        crl = self._newer[name, url] = await self._fetch(url)
 
         async def store(storage: View) -> None:
             old = await self.crl(storage, name)
-            if old is not None and old.url == url and old != found:
-                self._keep(storage, name, found)
+            if old is not None and old.url == url and old != crl:
+                self._keep(storage, name, crl)
 
         assert self.context.system is not None
         await self.context.system.transact(store)
 
     @list_("crls")
     async def list_crls(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the revocation lists."""
+        """List the CRLs."""
         return await listed(req, "crl/", p)
 
     @read("crls/{name}")
     async def read_crl(self, req: Request, p: CrlName) -> dict[str, Any]:
-        """Show which certificates a list revokes."""
-        found = await self._known(req, p.name)
-        shown: dict[str, Any] = {"serials": {serial: {} for serial in sorted(found.serials)}}
-        return shown | {"cdp": {"url": found.url}} if found.url else shown
+        """Read the serial numbers that a CRL revokes."""
+        crl = await self._known(req, p.name)
+        data: dict[str, Any] = {"serials": {serial: {} for serial in sorted(crl.serials)}}
+        return data | {"cdp": {"url": crl.url}} if crl.url else data
 
     @update("crls/{name}", external=True)
     async def write_crl(self, req: Request, p: CrlParams) -> None:
-        """Add a revocation list, or replace it. With both ``crl`` and ``url``, newer lists are fetched."""
+        """Create or replace a CRL. If both ``crl`` and ``url`` are set, updates are fetched from the URL."""
         if not (p.crl or p.url):
             raise InvalidRequest("one of 'crl' or 'url' must be provided")
         raw = p.crl.encode("latin-1", "replace")
-        found = await (asyncio.to_thread(_parsed, raw, p.url) if p.crl else self._fetch(p.url))
-        self._keep(req.storage, p.name, found)
+        crl = await (asyncio.to_thread(_parsed, raw, p.url) if p.crl else self._fetch(p.url))
+        self._keep(req.storage, p.name, crl)
 
     @delete("crls/{name}", loses="details")
     async def delete_crl(self, req: Request, p: CrlName) -> None:
-        """Delete a revocation list. The certificates on it can log in again."""
+        """Delete a CRL. The certificates on it can log in again."""
         await self._known(req, p.name)
         req.storage.delete(f"crl/{p.name}")
 
     async def _known(self, req: Request, name: str) -> Crl:
-        """Return a list. If there is none, raises InvalidRequest and not NotFound, as Vault's clients expect."""
-        found = await self.crl(req.storage, name)
-        if found is None:
+        """Return a CRL. Raises InvalidRequest rather than NotFound if it does not exist, as Vault clients expect."""
+        crl = await self.crl(req.storage, name)
+        if crl is None:
             raise InvalidRequest(f"no such CRL {name}")
-        return found
+        return crl
 
     async def _fetch(self, url: str) -> Crl:
-        """Fetch a list. Raises InvalidRequest."""
+        """Download and parse a CRL. Raises InvalidRequest on failure."""
         try:
             response = await self.client.request("GET", url, max_body_bytes=_LONGEST)
         except TransportError as error:
             raise InvalidRequest(f"the CRL cannot be fetched: {error}") from None
         if response.status != 200:
             raise InvalidRequest(f"the CRL cannot be fetched: status {response.status}")
-        return await asyncio.to_thread(_parsed, response.body, url)  # a long list takes more than a second
+        return await asyncio.to_thread(_parsed, response.body, url)  # Parsing a large CRL can take over a second.
 
     def _keep(self, storage: View, name: str, crl: Crl) -> None:
         storage.put(f"crl/{name}", crl.dump())
 
 
 def _parsed(raw: bytes, url: str) -> Crl:
-    """Parse a list in DER, or one or more in PEM. Raises InvalidRequest."""
+    """Parse one DER CRL, or merge one or more PEM CRLs. Raises InvalidRequest if the input is malformed."""
     try:
         if _BEGIN in raw:
-            lists = [x509.load_pem_x509_crl(_BEGIN + each) for each in raw.split(_BEGIN)[1:]]
+            crls = [x509.load_pem_x509_crl(_BEGIN + block) for block in raw.split(_BEGIN)[1:]]
         else:
-            lists = [x509.load_der_x509_crl(raw)]
+            crls = [x509.load_der_x509_crl(raw)]
     except ValueError:
         raise InvalidRequest("failed to parse CRL: it is neither PEM nor DER") from None
-    serials = frozenset(str(each.serial_number) for found in lists for each in found)
-    ends = min(0.0 if found.next_update_utc is None else found.next_update_utc.timestamp() for found in lists)
-    return Crl(serials, url, ends)
+    serials = frozenset(str(revoked.serial_number) for crl in crls for revoked in crl)
+    next_update = min(0.0 if crl.next_update_utc is None else crl.next_update_utc.timestamp() for crl in crls)
+    return Crl(serials, url, next_update)

@@ -1,4 +1,4 @@
-"""Logins with the client certificate of the TLS connection."""
+"""Login with the client certificate of the TLS connection."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ class CertLogins(Crls):
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in."""
-        shown = _shown(req)
-        name, entry = await self._entry_for(req, shown, p.name)
+        certificates = _shown(req)
+        name, entry = await self._entry_for(req, certificates, p.name)
         if not entry.settings.allows(req.remote_address):
             raise PermissionDenied
         settings = await self.settings(req.storage)
-        meta = describe(shown[0], entry.allowed_metadata_extensions)
+        meta = describe(certificates[0], entry.allowed_metadata_extensions)
         return Response(
             auth=entry.settings.auth(
                 req.remote_address,
@@ -54,25 +54,25 @@ class CertLogins(Crls):
                 meta={**meta, "cert_name": name},
                 alias_name=meta["common_name"],
                 alias_meta=meta if settings.enable_identity_alias_metadata else {},
-                internal={"name": name, "certificate": _fingerprint(shown[0])},
+                internal={"name": name, "certificate": _fingerprint(certificates[0])},
             )
         )
 
     async def login_role(self, req: Request, p: LoginParams) -> str:
         if p.name:
             return p.name
-        shown = _shown(req)
-        async for name, entry, _ in self._trusting(req, shown):
-            if fits(shown[0], entry):
+        certificates = _shown(req)
+        async for name, entry, _ in self._trusting(req, certificates):
+            if fits(certificates[0], entry):
                 return name
         return ""
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         if not (await self.settings(req.storage)).disable_binding:
-            shown = _shown(req)
-            if not _was_used(shown[0], auth.internal):
+            certificates = _shown(req)
+            if not _was_used(certificates[0], auth.internal):
                 raise InvalidRequest("the token belongs to another certificate than the one of this connection")
-            await self._entry_for(req, shown, auth.internal["name"])
+            await self._entry_for(req, certificates, auth.internal["name"])
         entry = await self.entry(req.storage, auth.internal["name"])
         if entry is None:
             raise InvalidRequest("the entry of this token has been deleted; it cannot be renewed")
@@ -84,42 +84,50 @@ class CertLogins(Crls):
         return {"name": meta.get("cert_name", ""), "properties": ids | number}
 
     async def _entry_for(
-        self, req: Request, certificates: Sequence[x509.Certificate], wanted: str
+        self, req: Request, certificates: Sequence[x509.Certificate], role_name: str
     ) -> tuple[str, Entry]:
-        """Find the first entry that trusts the client's certificate and whose conditions it meets. ``wanted``: the only
-        entry to try, if it is not empty. Raises InvalidRequest."""
-        certificate, known = certificates[0], False
-        async for name, entry, path in self._trusting(req, certificates, wanted):
-            known = True
+        """Return the name and entry of the first role that trusts the client's chain and whose constraints it meets.
+
+        Also checks CRLs and OCSP. If ``role_name`` is set, only that role is tried. Raises InvalidRequest if none
+        matches.
+        """
+        certificate, is_trusted = certificates[0], False
+        async for name, entry, path in self._trusting(req, certificates, role_name):
+            is_trusted = True
             if not fits(certificate, entry) or await self.revoked(req, path):
                 continue
             if entry.ocsp_enabled and (issuer := _issuer(path, entry)) is not None:
-                limit = (await self.settings(req.storage)).ocsp_cache_size
-                await self._revocations.check(certificate, issuer, entry, limit)
+                cache_size = (await self.settings(req.storage)).ocsp_cache_size
+                await self._revocations.check(certificate, issuer, entry, cache_size)
             return name, entry
-        raise InvalidRequest(_UNFIT if known else _STRANGER)
+        raise InvalidRequest(_UNFIT if is_trusted else _STRANGER)
 
     async def _trusting(
-        self, req: Request, certificates: Sequence[x509.Certificate], wanted: str = ""
+        self, req: Request, certificates: Sequence[x509.Certificate], role_name: str = ""
     ) -> AsyncIterator[tuple[str, Entry, Sequence[x509.Certificate]]]:
-        """Yield the entries that trust the client's certificate, each with its name and the chain of certificates.
-        Those for the certificate itself come before those for its CA, which may have other policies."""
-        certificate, *sent = certificates
+        """Yield the name, entry and verified chain for each role that trusts the client's certificate.
+
+        Roles that pin the certificate itself come before those for its CA, which may grant different policies.
+        """
+        certificate, *intermediates = certificates
         now = datetime.fromtimestamp(self.clock.time(), UTC)
-        names = [wanted] if wanted else await req.storage.list("cert/")
+        names = [role_name] if role_name else await req.storage.list("cert/")
         entries = [(name, entry) for name in names if (entry := await self.entry(req.storage, name)) is not None]
-        for name, entry in sorted(entries, key=lambda each: certificate not in anchors(each[1].certificate)):
-            if path := chain(certificate, sent, anchors(entry.certificate), now):
+        for name, entry in sorted(entries, key=lambda item: certificate not in anchors(item[1].certificate)):
+            if path := chain(certificate, intermediates, anchors(entry.certificate), now):
                 yield name, entry, path
 
 
 def _issuer(path: Sequence[x509.Certificate], entry: Entry) -> x509.Certificate | None:
-    """Return the CA that OCSP servers are asked about, or None if there is nothing to ask. Raises InvalidRequest if it
-    is unknown, which an entry for a single certificate does not need to name otherwise."""
+    """Return the issuer to name in OCSP requests, or None if the check should be skipped.
+
+    An entry that pins a single certificate need not include its CA. Raises InvalidRequest if the issuer is unknown,
+    unless ``ocsp_fail_open`` is set.
+    """
     if len(path) > 1:
         return path[1]
     if path[0].issuer == path[0].subject:
-        return None  # nobody else could revoke it
+        return None  # A self-signed certificate has no CA that could revoke it.
     for signer in (*trusted(entry.certificate), *entry.signers):
         with suppress(InvalidSignature, ValueError, TypeError):
             path[0].verify_directly_issued_by(signer)
@@ -130,11 +138,11 @@ def _issuer(path: Sequence[x509.Certificate], entry: Entry) -> x509.Certificate 
 
 
 def _shown(req: Request) -> list[x509.Certificate]:
-    """Return the certificates that the client has sent, its own first. Raises InvalidRequest."""
+    """Return the client's certificates, leaf first. Raises InvalidRequest if they are missing or malformed."""
     if not req.peer_certificates:
         raise InvalidRequest("no client certificate found")
     try:
-        return [x509.load_der_x509_certificate(each) for each in req.peer_certificates]
+        return [x509.load_der_x509_certificate(der) for der in req.peer_certificates]
     except (ValueError, x509.InvalidVersion):
         raise InvalidRequest(_STRANGER) from None
 
@@ -144,8 +152,11 @@ def _fingerprint(certificate: x509.Certificate) -> str:
 
 
 def _was_used(certificate: x509.Certificate, internal: Mapping[str, Any]) -> bool:
-    """Return whether a login has used this certificate. Of logins at an old server, only some properties are known."""
+    """Return whether this is the certificate that a token was issued for.
+
+    Migrated tokens have no fingerprint, so their key IDs or serial number are compared instead.
+    """
     if "certificate" in internal:
         return bool(_fingerprint(certificate) == internal["certificate"])
-    found = describe(certificate, ())
-    return all(found[name] == value for name, value in internal["properties"].items())
+    properties = describe(certificate, ())
+    return all(properties[name] == value for name, value in internal["properties"].items())

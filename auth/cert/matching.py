@@ -1,4 +1,4 @@
-"""Pure functions that compare a client certificate with an entry of ``certs``."""
+"""Pure functions that check a client certificate against the constraints of a certificate role."""
 
 from __future__ import annotations
 
@@ -17,18 +17,17 @@ _TEXTS = (str, asn1.PrintableString, asn1.IA5String)
 
 
 def fits(certificate: x509.Certificate, entry: Entry) -> bool:
-    """Return whether the certificate has the names and extensions that the entry requires. An empty setting allows
-    any."""
-    common = _common_name(certificate)
+    """Return whether the certificate has the names and extensions that the entry requires. Empty settings allow any."""
+    common_names = _common_name(certificate)
     units = _names(certificate, x509.NameOID.ORGANIZATIONAL_UNIT_NAME)
     organizations = _names(certificate, x509.NameOID.ORGANIZATION_NAME)
-    hosts, mails = _alternative(certificate, x509.DNSName), _alternative(certificate, x509.RFC822Name)
+    hosts, emails = _alternative(certificate, x509.DNSName), _alternative(certificate, x509.RFC822Name)
     uris = _alternative(certificate, x509.UniformResourceIdentifier)
     return (
-        _one(entry.allowed_names, [*common, *hosts, *mails])
-        and _one(entry.allowed_common_names, common)
+        _one(entry.allowed_names, [*common_names, *hosts, *emails])
+        and _one(entry.allowed_common_names, common_names)
         and _one(entry.allowed_dns_sans, hosts)
-        and _one(entry.allowed_email_sans, mails)
+        and _one(entry.allowed_email_sans, emails)
         and _one(entry.allowed_uri_sans, uris)
         and _one(entry.allowed_organizational_units, units)
         and _one(entry.allowed_organizations, organizations)
@@ -37,8 +36,8 @@ def fits(certificate: x509.Certificate, entry: Entry) -> bool:
 
 
 def describe(certificate: x509.Certificate, extensions: Sequence[str]) -> dict[str, str]:
-    """Return the metadata of a login. ``extensions``: object identifiers of the extensions to include."""
-    found = {
+    """Return the login metadata for a certificate, including the extensions whose OIDs are in ``extensions``."""
+    metadata = {
         "common_name": "".join(_common_name(certificate)),
         "serial_number": str(certificate.serial_number),
         "subject_key_id": "",
@@ -47,26 +46,30 @@ def describe(certificate: x509.Certificate, extensions: Sequence[str]) -> dict[s
     for extension in certificate.extensions:
         value = extension.value
         if isinstance(value, x509.SubjectKeyIdentifier):
-            found["subject_key_id"] = value.digest.hex(":")
+            metadata["subject_key_id"] = value.digest.hex(":")
         elif isinstance(value, x509.AuthorityKeyIdentifier) and value.key_identifier:
-            found["authority_key_id"] = value.key_identifier.hex(":")
+            metadata["authority_key_id"] = value.key_identifier.hex(":")
         if extension.oid.dotted_string in extensions:
-            found[extension.oid.dotted_string.replace(".", "-")] = _text(value.public_bytes())
-    return found
+            metadata[extension.oid.dotted_string.replace(".", "-")] = _text(value.public_bytes())
+    return metadata
 
 
 def _one(globs: Sequence[str], names: Sequence[str]) -> bool:
+    """Return whether any name matches any glob, or True if there are no globs."""
     return not globs or any(matches(name, globs) for name in names)
 
 
 def _common_name(certificate: x509.Certificate) -> list[str]:
-    """Return the common name in a list, which is empty if there is none. Of several, only the last one counts: clients
-    must not fit an entry with one name, and be known by another."""
+    """Return the common name as a list of one element, or an empty list.
+
+    If there are several, only the last is used, so that a client cannot match a role with one name and be identified by
+    another.
+    """
     return _names(certificate, x509.NameOID.COMMON_NAME)[-1:]
 
 
 def _names(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> list[str]:
-    return [str(each.value) for each in certificate.subject.get_attributes_for_oid(oid)]
+    return [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(oid)]
 
 
 def _alternative(certificate: x509.Certificate, kind: type[x509.GeneralName]) -> list[str]:
@@ -74,26 +77,28 @@ def _alternative(certificate: x509.Certificate, kind: type[x509.GeneralName]) ->
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return []
-    return [str(each.value) for each in names if isinstance(each, kind)]
+    return [str(name.value) for name in names if isinstance(name, kind)]
 
 
 def _has(certificate: x509.Certificate, required: str) -> bool:
-    """Return whether the certificate has the ``required`` extension. ``OID:GLOB`` is compared with its text, and
-    ``hex:OID:GLOB`` with its encoded value."""
-    encoded = required.startswith("hex:")
-    oid, _, wanted = required.removeprefix("hex:").partition(":")
+    """Return whether the certificate has the ``required`` extension.
+
+    ``OID:GLOB`` is matched against its string value, and ``hex:OID:GLOB`` against its DER encoding in hex.
+    """
+    is_hex = required.startswith("hex:")
+    oid, _, pattern = required.removeprefix("hex:").partition(":")
     return any(
-        matches(value.hex(), [wanted.lower()]) if encoded else matches(_text(value), [wanted])
+        matches(value.hex(), [pattern.lower()]) if is_hex else matches(_text(value), [pattern])
         for value in _extensions(certificate, oid)
     )
 
 
 def _extensions(certificate: x509.Certificate, oid: str) -> Iterator[bytes]:
-    return (each.value.public_bytes() for each in certificate.extensions if each.oid.dotted_string == oid)
+    return (ext.value.public_bytes() for ext in certificate.extensions if ext.oid.dotted_string == oid)
 
 
 def _text(value: bytes) -> str:
-    """Return the contents of an ASN.1 string. Other values have no text."""
+    """Decode a DER-encoded ASN.1 string. Return an empty string for other types."""
     for kind in _TEXTS:
         with suppress(ValueError):
             text: Any = asn1.decode_der(kind, value)

@@ -1,4 +1,4 @@
-"""Checks with OCSP servers whether a certificate was revoked (RFC 6960)."""
+"""Checks the revocation status of certificates with OCSP (RFC 6960)."""
 
 from __future__ import annotations
 
@@ -20,38 +20,42 @@ from ...framework.http_client import HttpClient, TransportError
 from ...framework.retries import ApiRetries
 from .certs import Entry
 
-_SKEW = 60.0  # seconds by which clocks may differ
+_SKEW = 60.0
 
 
 class Revocations:
-    """A client of OCSP servers with a cache of valid answers."""
+    """An OCSP client that caches valid responses."""
 
     def __init__(self, client: HttpClient, clock: Clock) -> None:
         self._client, self._clock = client, clock
         self._known: OrderedDict[tuple[object, ...], tuple[float, bool]] = OrderedDict()
 
-    async def check(self, certificate: x509.Certificate, issuer: x509.Certificate, entry: Entry, limit: int) -> None:
-        """Raise InvalidRequest if the certificate was revoked, or if no server answers and ``entry`` does not allow
-        that. ``limit``: maximum number of cached answers."""
+    async def check(
+        self, certificate: x509.Certificate, issuer: x509.Certificate, entry: Entry, cache_size: int
+    ) -> None:
+        """Raise InvalidRequest if the certificate is revoked, or if no server responds and ``ocsp_fail_open`` is off.
+
+        ``cache_size`` is the maximum number of cached responses.
+        """
         now = self._clock.time()
-        every = entry.ocsp_query_all_servers and (True, entry.ocsp_servers_override)
+        query_all = entry.ocsp_query_all_servers and (True, entry.ocsp_servers_override)
         trust = entry.ocsp_ca_certificates, entry.ocsp_this_update_max_age
-        key = issuer.fingerprint(hashes.SHA256()), certificate.serial_number, trust, every
-        ends, revoked = self._known.get(key, (0.0, False))
-        if ends <= now:
-            found = []
+        key = issuer.fingerprint(hashes.SHA256()), certificate.serial_number, trust, query_all
+        valid_until, revoked = self._known.get(key, (0.0, False))
+        if valid_until <= now:
+            results = []
             for url in _servers(certificate, entry):
-                if (answer := await self._ask(url, certificate, issuer, entry)) is not None:
-                    found.append(answer)
+                if (result := await self._ask(url, certificate, issuer, entry)) is not None:
+                    results.append(result)
                     if not entry.ocsp_query_all_servers:
                         break
-            if not found:
+            if not results:
                 if entry.ocsp_fail_open:
                     return
                 raise InvalidRequest("no OCSP server says whether the certificate was revoked")
-            ends, revoked = min(each for each, _ in found), any(each for _, each in found)
-            self._known[key] = ends, revoked
-            while len(self._known) > max(limit, 1):
+            valid_until, revoked = min(value for value, _ in results), any(value for _, value in results)
+            self._known[key] = valid_until, revoked
+            while len(self._known) > max(cache_size, 1):
                 self._known.popitem(last=False)
         if revoked:
             raise InvalidRequest("the certificate was revoked")
@@ -59,8 +63,10 @@ class Revocations:
     async def _ask(
         self, url: str, certificate: x509.Certificate, issuer: x509.Certificate, entry: Entry
     ) -> tuple[float, bool] | None:
-        """Return until when the answer can be used again, and whether the certificate was revoked. None if there is no
-        valid answer."""
+        """Query one OCSP server. Return the time until which the result may be cached, and whether it is "revoked".
+
+        Return None if there is no valid response.
+        """
         request = _request(certificate, issuer, hashes.SHA1())  # noqa: S303  # names the issuer, as all servers know it
         body = request.public_bytes(serialization.Encoding.DER)
         try:
@@ -68,24 +74,25 @@ class Revocations:
                 "POST", url, headers={"Content-Type": "application/ocsp-request"}, body=body,
                 retries=lambda seconds: ApiRetries(seconds, most=entry.ocsp_retries, first=0.05),
             )  # fmt: skip
-            answer = ocsp.load_der_ocsp_response(response.body)
-            if answer.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
+            ocsp_response = ocsp.load_der_ocsp_response(response.body)
+            if ocsp_response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
                 return None
-            _verify(answer, issuer, entry.signers, self._clock.time())
-            found = next((each for each in answer.responses if _is_about(each, certificate, issuer)), None)
+            _verify(ocsp_response, issuer, entry.signers, self._clock.time())
+            single = next((item for item in ocsp_response.responses if _is_about(item, certificate, issuer)), None)
         except (TransportError, ValueError, InvalidSignature, UnsupportedAlgorithm, x509.ExtensionNotFound):
             return None
-        if found is None or found.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
+        if single is None or single.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
             return None
-        now, begins = self._clock.time(), found.this_update_utc.timestamp()
-        ends = math.inf if found.next_update_utc is None else found.next_update_utc.timestamp()
+        now, this_update = self._clock.time(), single.this_update_utc.timestamp()
+        valid_until = math.inf if single.next_update_utc is None else single.next_update_utc.timestamp()
         if entry.ocsp_this_update_max_age:
-            ends = min(ends, begins + entry.ocsp_this_update_max_age)
-        if ends <= now or begins > now + _SKEW:
+            valid_until = min(valid_until, this_update + entry.ocsp_this_update_max_age)
+        if valid_until <= now or this_update > now + _SKEW:
             return None
-        if found.next_update_utc is None:  # there is always a newer one (RFC 6960 section 4.2.2.1)
-            ends = now
-        return ends, found.certificate_status is ocsp.OCSPCertStatus.REVOKED
+        # Without nextUpdate, newer information is always available (RFC 6960 section 4.2.2.1), so do not cache it.
+        if single.next_update_utc is None:
+            valid_until = now
+        return valid_until, single.certificate_status is ocsp.OCSPCertStatus.REVOKED
 
 
 def _request(
@@ -94,15 +101,16 @@ def _request(
     return ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, algorithm).build()
 
 
-def _is_about(answer: ocsp.OCSPSingleResponse, certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
-    """Return whether this part of an answer is about the certificate. An answer can be about several."""
-    if answer.serial_number != certificate.serial_number:
+def _is_about(single: ocsp.OCSPSingleResponse, certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    """Return whether a SingleResponse is about the certificate. An OCSP response can cover several."""
+    if single.serial_number != certificate.serial_number:
         return False
-    asked = _request(certificate, issuer, answer.hash_algorithm)
-    return (answer.issuer_key_hash, answer.issuer_name_hash) == (asked.issuer_key_hash, asked.issuer_name_hash)
+    request = _request(certificate, issuer, single.hash_algorithm)
+    return (single.issuer_key_hash, single.issuer_name_hash) == (request.issuer_key_hash, request.issuer_name_hash)
 
 
 def _servers(certificate: x509.Certificate, entry: Entry) -> Iterator[str]:
+    """Yield the OCSP URLs to query: the entry's overrides, or else those in the certificate's AIA extension."""
     if entry.ocsp_servers_override:
         yield from entry.ocsp_servers_override
         return
@@ -110,33 +118,36 @@ def _servers(certificate: x509.Certificate, entry: Entry) -> Iterator[str]:
         access = certificate.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
     except x509.ExtensionNotFound:
         return
-    for each in access:
-        if each.access_method == AuthorityInformationAccessOID.OCSP:
-            yield str(each.access_location.value)
+    for description in access:
+        if description.access_method == AuthorityInformationAccessOID.OCSP:
+            yield str(description.access_location.value)
 
 
 def _verify(
-    answer: ocsp.OCSPResponse, issuer: x509.Certificate, signers: Sequence[x509.Certificate], now: float
+    response: ocsp.OCSPResponse, issuer: x509.Certificate, signers: Sequence[x509.Certificate], now: float
 ) -> None:
-    """Raise InvalidSignature unless the answer is signed by the issuer, by one of ``signers``, or by a certificate that
-    the issuer has authorized for this and that is valid ``now`` (RFC 6960 section 4.2.2.2)."""
-    trusted, algorithm = (issuer, *signers), answer.signature_hash_algorithm
-    for signer in (*trusted, *answer.certificates):
+    """Raise InvalidSignature unless the OCSP response has a trusted signature.
+
+    The signer must be the issuer, one of ``signers``, or a responder that the issuer has delegated to and whose
+    certificate is valid at ``now`` (RFC 6960 section 4.2.2.2).
+    """
+    trusted, algorithm = (issuer, *signers), response.signature_hash_algorithm
+    for signer in (*trusted, *response.certificates):
         with suppress(InvalidSignature, ValueError, TypeError, x509.ExtensionNotFound):
-            if signer not in trusted:  # the answer can also contain certificates of others
+            if signer not in trusted:  # The response may include unrelated certificates.
                 signer.verify_directly_issued_by(issuer)
                 usage = signer.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-                begins, expires = signer.not_valid_before_utc.timestamp(), signer.not_valid_after_utc.timestamp()
-                if ExtendedKeyUsageOID.OCSP_SIGNING not in usage or not begins - _SKEW <= now <= expires:
+                not_before, not_after = signer.not_valid_before_utc.timestamp(), signer.not_valid_after_utc.timestamp()
+                if ExtendedKeyUsageOID.OCSP_SIGNING not in usage or not not_before - _SKEW <= now <= not_after:
                     continue
             key = signer.public_key()
             if isinstance(key, ed25519.Ed25519PublicKey):
-                key.verify(answer.signature, answer.tbs_response_bytes)
+                key.verify(response.signature, response.tbs_response_bytes)
                 return
             if isinstance(key, rsa.RSAPublicKey) and algorithm is not None:
-                key.verify(answer.signature, answer.tbs_response_bytes, padding.PKCS1v15(), algorithm)
+                key.verify(response.signature, response.tbs_response_bytes, padding.PKCS1v15(), algorithm)
                 return
             if isinstance(key, ec.EllipticCurvePublicKey) and algorithm is not None:
-                key.verify(answer.signature, answer.tbs_response_bytes, ec.ECDSA(algorithm))
+                key.verify(response.signature, response.tbs_response_bytes, ec.ECDSA(algorithm))
                 return
     raise InvalidSignature

@@ -1,6 +1,6 @@
-"""The ``gcp`` auth method: service accounts of Google Cloud log in (``iam``), or instances (``gce``).
+"""The ``gcp`` auth method, for Google Cloud service accounts (``iam``) and Compute Engine instances (``gce``).
 
-``config`` stores how to reach Google, and ``roles`` who may log in. ``tokens`` verifies the token of a login, and
+``config`` stores the connection settings, and ``roles`` defines who may log in. ``tokens`` verifies login JWTs, and
 ``instances`` looks up instances.
 """
 

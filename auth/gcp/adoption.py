@@ -1,4 +1,4 @@
-"""Takes over the configuration and the roles of Vault and OpenBao."""
+"""Migrates the configuration and roles of the ``gcp`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SINGLE = {
     "bound_projects": "project_id", "bound_zones": "bound_zone", "bound_regions": "bound_region",
     "bound_instance_groups": "bound_instance_group",
 }  # fmt: skip
-"""Settings that had only one value in old versions, and their names then."""
+"""List settings that had a single value in old versions, mapped to their old names."""
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
@@ -36,25 +36,29 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
 def _config(stored: Mapping[str, Any]) -> Mapping[str, Any]:
     key = stored.get("credentials")
     endpoints = {service: url for service in SERVICES if (url := stored.get(f"{service}_custom_endpoint"))}
-    chosen = {name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _HANDLERS.items()}
+    selections = {name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _HANDLERS.items()}
     return {
         "credentials": orjson.dumps(key).decode() if key else "",
         "custom_endpoint": endpoints,
-        **{name: value for name, value in chosen.items() if value is not None},  # null: the usual metadata
+        # Null selects the default metadata.
+        **{name: value for name, value in selections.items() if value is not None},
     }
 
 
 def _role(stored: Mapping[str, Any]) -> Mapping[str, Any]:
-    several = {name: stored.get(name) or [*filter(None, [stored.get(single)])] for name, single in _SINGLE.items()}
+    lists = {name: stored.get(name) or [*filter(None, [stored.get(single)])] for name, single in _SINGLE.items()}
     return {
-        **several,
+        **lists,
         "bound_labels": [f"{key}:{value}" for key, value in (stored.get("bound_labels") or {}).items()],
         "allow_gce_inference": stored.get("role_type") == "gce" or bool(stored.get("allow_gce_inference")),
     }
 
 
 def adopted_login(internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
-    """See ``Engine.adopted_login``. The old server has everything in the metadata, unless its settings hide it."""
+    """Convert the internal data of a migrated token; see ``Engine.adopted_login``.
+
+    The old server stores all of it in the token metadata, except for fields that its configuration excludes.
+    """
     instance = None
     if "instance_id" in meta:
         instance = Instance(

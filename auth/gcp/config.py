@@ -1,4 +1,4 @@
-"""How to reach Google Cloud, and how logins become entity aliases: ``config``."""
+"""The Google Cloud connection settings, and the mapping of logins to entity aliases (``config``)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SERVICES = ("api", "iam", "crm", "compute")
 
 @dataclass(frozen=True, slots=True)
 class Config(GoogleConfig):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     iam_alias: Annotated[str, Field("What identifies a service account: role_id for the role here, or unique_id.")] = (
         "role_id"
@@ -40,7 +40,7 @@ class Config(GoogleConfig):
     ] = _OF_GCE.usual
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong."""
+        """Raise InvalidRequest if a setting is invalid."""
         for name, allowed in _ALIASES.items():
             if (value := getattr(self, name)) not in allowed:
                 raise InvalidRequest(f'invalid {name} "{value[:64]}": must be one of {", ".join(allowed)}')
@@ -54,18 +54,20 @@ class ConfigParams(Params, fields_of=Config):
 
 
 class Configured(GoogleRotation[Config]):
-    """The routes of the configuration."""
+    """Configuration endpoints."""
 
     record = Config
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the configuration, without the private key."""
+        """Read the configuration, without the private key."""
         return (await self.configured(req.storage)).wire()
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Set how Google Cloud is reached. A change affects only the settings and services in the request."""
+        """Configure the connection to Google Cloud. Settings and custom endpoints that are omitted keep their
+        values.
+        """
         old = await self.configured(req.storage)
         config = old.changed(p)
         self.keep(req.storage, old, config.scheduled(old, self.clock.time()))
@@ -74,6 +76,6 @@ class Configured(GoogleRotation[Config]):
 
     @delete("config")
     async def delete_config(self, req: Request, p: NoParams) -> None:
-        """Return to the defaults."""
+        """Restore the default configuration."""
         self.keep(req.storage, await self.configured(req.storage), Config())
         req.storage.delete(KEY)

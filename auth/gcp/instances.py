@@ -1,4 +1,4 @@
-"""What Google Cloud knows about instances, and about the projects to which they belong."""
+"""Looks up Compute Engine instances, their instance groups and the ancestry of their projects."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from ...framework.errors import InvalidRequest
 from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 
-_PAGES = 20  # of 500 instances each
+_PAGES = 20  # Each page lists up to 500 instances.
 
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """An instance as its identity token describes it. ``id`` is unique, and ``created`` in seconds since the epoch."""
+    """An instance as described by its identity token. ``id`` is unique, and ``created`` is a Unix time."""
 
     id: str
     name: str
@@ -30,40 +30,44 @@ class Instance:
 
 
 async def labels(google: Google, instance: Instance) -> Mapping[str, str]:
-    """Return the labels of an instance. Raises InvalidRequest if it is not running any more."""
-    found = await google.ask("GET", "compute", f"{_zone(instance)}/instances/{quote(instance.name, safe='')}")
-    if str(found.get("id")) != instance.id:
+    """Fetch the labels of an instance. Raises InvalidRequest if it is no longer running or has been replaced."""
+    response = await google.ask("GET", "compute", f"{_zone(instance)}/instances/{quote(instance.name, safe='')}")
+    if str(response.get("id")) != instance.id:
         raise InvalidRequest("the instance was replaced by another one of the same name")
-    if found.get("status") != "RUNNING":
+    if response.get("status") != "RUNNING":
         raise InvalidRequest("the instance is not running")
-    labels = found.get("labels")
+    labels = response.get("labels")
     return labels if isinstance(labels, dict) else {}
 
 
 async def is_in_group(google: Google, instance: Instance, group: str, *, regional: bool) -> bool:
-    """Return whether an instance belongs to an instance group of its zone, or of its region. Raises InvalidRequest."""
-    place = f"{_project(instance)}/regions/{quote(instance.region, safe='')}" if regional else _zone(instance)
-    path, page = f"{place}/instanceGroups/{quote(group, safe='')}/listInstances", ""
+    """Return whether an instance is in a zonal or regional instance group. Raises InvalidRequest if the lookup
+    fails.
+    """
+    location = f"{_project(instance)}/regions/{quote(instance.region, safe='')}" if regional else _zone(instance)
+    path, page = f"{location}/instanceGroups/{quote(group, safe='')}/listInstances", ""
     for _ in range(_PAGES):
         try:
-            found = await google.ask("POST", "compute", path, {"pageToken": page} if page else {}, {})
+            response = await google.ask("POST", "compute", path, {"pageToken": page} if page else {}, {})
         except ApiError as error:
             if error.answered == 404:
                 return False
             raise
-        ending = f"/zones/{instance.zone}/instances/{instance.name}"
-        if any(str(each.get("instance")).endswith(ending) for each in found.get("items", ())):
+        suffix = f"/zones/{instance.zone}/instances/{instance.name}"
+        if any(str(item.get("instance")).endswith(suffix) for item in response.get("items", ())):
             return True
-        page = found.get("nextPageToken", "")
+        page = response.get("nextPageToken", "")
         if not page:
             return False
     raise InvalidRequest(f"the instance group {group} has too many instances")
 
 
 async def ancestors(google: Google, project: str) -> list[str]:
-    """Return the names of groups for a project, its folders and its organization. Raises InvalidRequest."""
-    found = await google.ask("POST", "crm", f"/v1/projects/{quote(project, safe='')}:getAncestry", body={})
-    return [f"{each['resourceId']['type']}-{each['resourceId']['id']}" for each in found.get("ancestor", ())]
+    """Return group alias names for a project, its folders and its organization. Raises InvalidRequest on failure."""
+    response = await google.ask("POST", "crm", f"/v1/projects/{quote(project, safe='')}:getAncestry", body={})
+    return [
+        f"{ancestor['resourceId']['type']}-{ancestor['resourceId']['id']}" for ancestor in response.get("ancestor", ())
+    ]
 
 
 def _project(instance: Instance) -> str:

@@ -1,4 +1,4 @@
-"""Logins of service accounts (type ``iam``) and of instances (type ``gce``)."""
+"""Login for service accounts (role type ``iam``) and instances (role type ``gce``)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class GcpLogins(Roles):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._tokens: tuple[str, Tokens] | None = None  # with the URL of the keys
+        self._tokens: tuple[str, Tokens] | None = None  # The base URL of the keys, and the verifier for it.
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
@@ -64,9 +64,9 @@ class GcpLogins(Roles):
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         role = await self.role_behind(req.storage, auth)
-        google, described = await self.google(req.storage), auth.internal["instance"]
+        google, instance_fields = await self.google(req.storage), auth.internal["instance"]
         account = await google.service_account(auth.internal["account"])
-        await _authorize(google, role, account, from_stored(Instance, described) if described else None)
+        await _authorize(google, role, account, from_stored(Instance, instance_fields) if instance_fields else None)
         return role.settings.renewed(auth)
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
@@ -75,7 +75,7 @@ class GcpLogins(Roles):
         return adopted_login(internal, meta)
 
     async def _verifier(self, google: Google) -> Tokens:
-        """Return what verifies tokens. It is reused until the URL of the keys changes."""
+        """Return the JWT verifier, which is cached until the base URL of Google's keys changes."""
         url = google.config.url("api")
         if self._tokens is None or self._tokens[0] != url:
             old, self._tokens = self._tokens, (url, Tokens(url, self.clock))
@@ -94,24 +94,24 @@ async def _authorize(google: Google, role: Role, account: ServiceAccount, instan
     bound = role.bound_service_accounts
     if bound and bound != ("*",) and not {account.email, account.id} & set(bound):
         raise InvalidRequest(f"service account {account.email} (id: {account.id}) is not authorized for role")
-    of_instance = instance if role.type == "gce" else None
-    project = of_instance.project if of_instance else account.project
+    gce_instance = instance if role.type == "gce" else None
+    project = gce_instance.project if gce_instance else account.project
     if role.bound_projects and project not in role.bound_projects:
         raise InvalidRequest(f'"{project}" is not in the bound projects')
-    if of_instance is None:
+    if gce_instance is None:
         return
-    known = await labels(google, of_instance)
+    actual_labels = await labels(google, gce_instance)
     for name, value in role.labels.items():
-        if known.get(name) != value:
+        if actual_labels.get(name) != value:
             raise InvalidRequest(f'instance missing bound label "{name}:{value}"')
     if role.bound_zones:
-        if of_instance.zone not in role.bound_zones:
+        if gce_instance.zone not in role.bound_zones:
             raise InvalidRequest("instance not in bound zones")
-    elif role.bound_regions and of_instance.region not in role.bound_regions:
+    elif role.bound_regions and gce_instance.region not in role.bound_regions:
         raise InvalidRequest("instance not in bound regions")
     for group in role.bound_instance_groups:
         for regional in (False,) if role.bound_zones else (True, False):
-            if await is_in_group(google, of_instance, group, regional=regional):
+            if await is_in_group(google, gce_instance, group, regional=regional):
                 return
     if role.bound_instance_groups:
         raise InvalidRequest("instance is not part of the bound instance groups")
@@ -121,6 +121,7 @@ async def _auth(
     req: Request, google: Google, config: Config, name: str, role: Role, account: ServiceAccount,
     instance: Instance | None,
 ) -> Auth:  # fmt: skip
+    """Build the ``Auth`` for an authorized login, with its alias, metadata and group aliases."""
     project = account.project
     values = {"role": name, "service_account_id": account.id, "service_account_email": account.email}
     if role.type == "gce":
@@ -130,15 +131,15 @@ async def _auth(
             "instance_creation_timestamp": instance.created, "instance_id": instance.id,
             "instance_name": instance.name, "project_number": instance.project_number, "zone": instance.zone,
         }  # fmt: skip
-        chosen, display = config.gce_metadata, instance.name
+        meta_keys, display_name = config.gce_metadata, instance.name
         alias = instance.id if config.gce_alias == "instance_id" else role.role_id
     else:
-        chosen, display = config.iam_metadata, account.email
+        meta_keys, display_name = config.iam_metadata, account.email
         alias = account.id if config.iam_alias == "unique_id" else role.role_id
-    meta = select({**values, "project_id": project}, chosen)
+    meta = select({**values, "project_id": project}, meta_keys)
     auth = role.settings.auth(
         req.remote_address,
-        display_name=display,
+        display_name=display_name,
         meta=meta,
         alias_name=alias,
         alias_meta=meta,

@@ -1,4 +1,4 @@
-"""Roles: which service accounts or instances may log in, and the settings of their tokens. ``role/NAME``."""
+"""Roles (``role/NAME``), which define the service accounts or instances that may log in, and their token settings."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ _ONLY = {
     "iam": ("max_jwt_exp", "allow_gce_inference"),
     "gce": ("bound_zones", "bound_regions", "bound_instance_groups", "bound_labels"),
 }
-"""Settings that only roles of one type have."""
+"""The settings that apply to only one role type."""
 _BOUND = ("bound_service_accounts", "bound_projects", "bound_zones", "bound_regions", "bound_labels")
-_LONGEST = 3600  # seconds until a token expires
+_LONGEST = 3600
 
 
 def _labels(raw: Any) -> list[str]:
-    """As they are written, or as they are shown: a map."""
+    """Parse labels given as ``KEY:VALUE`` strings, or as the map that a read returns."""
     pairs = [f"{key}:{value}" for key, value in raw.items()] if isinstance(raw, dict) else raw
-    found: list[str] = LIMITS.parse(pairs)
-    return found
+    labels: list[str] = LIMITS.parse(pairs)
+    return labels
 
 
 _LABELS = Wire("slice", LIMITS.schema, _labels, list)
@@ -41,7 +41,7 @@ class EditParams(RoleName):
 
 @dataclass(frozen=True, slots=True)
 class Role(StoredRole):
-    """A role as stored. ``role_id``: random."""
+    """A stored role. ``role_id`` is random."""
 
     role_id: str = ""
     type: Annotated[str, Field("iam for service accounts, gce for instances. It cannot be changed.")] = ""
@@ -79,19 +79,21 @@ class Role(StoredRole):
         return dict(label.split(":", 1) for label in self.bound_labels)
 
     def wire(self) -> dict[str, Any]:
-        other = _ONLY["gce" if self.type == "iam" else "iam"]
-        shown = {name: value for name, value in StoredRole.wire(self).items() if name not in (*other, "bound_labels")}
-        return shown | {"role_id": self.role_id} | ({"bound_labels": self.labels} if self.labels else {})
+        inapplicable = _ONLY["gce" if self.type == "iam" else "iam"]
+        data = {
+            name: value for name, value in StoredRole.wire(self).items() if name not in (*inapplicable, "bound_labels")
+        }
+        return data | {"role_id": self.role_id} | ({"bound_labels": self.labels} if self.labels else {})
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong, or if settings contradict each other."""
+        """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if self.type not in _ONLY:
             raise InvalidRequest(
                 f"role type '{self.type[:64]}' is invalid" if self.type else "role type cannot be empty"
             )
-        other = "gce" if self.type == "iam" else "iam"
-        if strange := [name for name in _ONLY[other] if getattr(self, name) != getattr(Role(), name)]:
-            raise InvalidRequest(f"invalid args found for role of type {self.type}: {', '.join(strange)}")
+        other_type = "gce" if self.type == "iam" else "iam"
+        if inapplicable := [name for name in _ONLY[other_type] if getattr(self, name) != getattr(Role(), name)]:
+            raise InvalidRequest(f"invalid args found for role of type {self.type}: {', '.join(inapplicable)}")
         if self.type == "iam" and not self.bound_service_accounts:
             raise InvalidRequest("IAM role type must have at least one service account")
         if not any(getattr(self, name) for name in _BOUND):
@@ -100,8 +102,8 @@ class Role(StoredRole):
             raise InvalidRequest(f"max_jwt_exp cannot be more than {_LONGEST} seconds")
         if self.bound_instance_groups and not (self.bound_zones or self.bound_regions):
             raise InvalidRequest("bound_instance_groups needs bound_zones or bound_regions")
-        if wrong := [label for label in self.bound_labels if ":" not in label]:
-            raise InvalidRequest(f"invalid label {wrong[0][:64]!r}: use KEY:VALUE")
+        if malformed := [label for label in self.bound_labels if ":" not in label]:
+            raise InvalidRequest(f"invalid label {malformed[0][:64]!r}: use KEY:VALUE")
 
 
 class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "period", "policies", "ttl")):
@@ -109,7 +111,7 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "period"
 
 
 class Roles(StoredRoles[Role], Configured):
-    """The routes of roles."""
+    """Role endpoints."""
 
     stored = Role
 
@@ -120,7 +122,7 @@ class Roles(StoredRoles[Role], Configured):
 
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
-        """Create or change a role. A change affects only the settings in the request."""
+        """Create or update a role. Settings that are omitted keep their values."""
         old = await self.role(req.storage, p.name)
         role = (old or Role(role_id=str(uuid.uuid4()))).changed(p, req.data)
         if old is not None and role.type != old.type:
@@ -129,14 +131,16 @@ class Roles(StoredRoles[Role], Configured):
 
     @update("role/{name}/service-accounts")
     async def edit_service_accounts(self, req: Request, p: EditParams) -> None:
-        """Add and remove service accounts of a role of the type iam."""
+        """Add or remove bound service accounts of an iam role."""
         role = await self._edited(req, p, "iam")
-        kept = [each for each in dict.fromkeys((*role.bound_service_accounts, *p.add)) if each not in p.remove]
-        self._store(req, p.name, replace(role, bound_service_accounts=tuple(kept)))
+        accounts = [
+            account for account in dict.fromkeys((*role.bound_service_accounts, *p.add)) if account not in p.remove
+        ]
+        self._store(req, p.name, replace(role, bound_service_accounts=tuple(accounts)))
 
     @update("role/{name}/labels")
     async def edit_labels(self, req: Request, p: EditParams) -> None:
-        """Add and remove labels of a role of the type gce."""
+        """Add or remove bound labels of a gce role."""
         role = await self._edited(req, p, "gce")
         keys = {*p.remove, *(label.partition(":")[0] for label in p.add)}
         kept = [label for label in role.bound_labels if label.partition(":")[0] not in keys]
@@ -144,7 +148,9 @@ class Roles(StoredRoles[Role], Configured):
         self._store(req, p.name, replace(role, bound_labels=(*kept, *added)))
 
     async def _edited(self, req: Request, p: EditParams, kind: str) -> Role:
-        """Return the role to edit. Raises InvalidRequest."""
+        """Return the role to edit. Raises InvalidRequest if it is missing or not of type ``kind``, or the edit is
+        empty.
+        """
         role = await self.role(req.storage, p.name)
         if role is None:
             raise InvalidRequest(f'role "{p.name}" not found')

@@ -1,4 +1,4 @@
-"""Takes over the configuration and the roles of Vault and OpenBao."""
+"""Migrates the configuration and roles of the ``jwt`` and ``oidc`` auth methods from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ async def adopt(engine: CelEngine, old: OldMount, new: NewMount) -> None:
         await adopt_entry(
             old, new, key, Role,
             durations=(*_LEEWAYS, "max_age"),
-            convert=lambda role: {"role_type": role.get("role_type") or "jwt"},  # before there were others
+            convert=lambda role: {"role_type": role.get("role_type") or "jwt"},  # Old roles have no type.
         )  # fmt: skip
     for key in old.keys(_CEL_ROLES):
         with reported(new, key):
@@ -32,11 +32,11 @@ async def adopt(engine: CelEngine, old: OldMount, new: NewMount) -> None:
 async def _adopt_cel_role(engine: CelEngine, old: OldMount, new: NewMount, key: str) -> None:
     stored = old.json(key)
     role = CelRole(name=stored["name"])
-    kept = {name: getattr(role, name) for name in CelRole.specs if name != "name"}
-    kept |= {name: value for name, value in stored.items() if name in kept and value is not None}
-    kept |= {name: seconds(kept[name]) for name in _LEEWAYS if name in stored}
+    values = {name: getattr(role, name) for name in CelRole.specs if name != "name"}
+    values |= {name: value for name, value in stored.items() if name in values and value is not None}
+    values |= {name: seconds(values[name]) for name in _LEEWAYS if name in stored}
     try:
-        kept["cel_program"] = await engine.checked(kept["cel_program"])
+        values["cel_program"] = await engine.checked(values["cel_program"])
     except CaveauError as error:
         new.leave(key, f"it is taken over, but must be corrected: {error}")
-    await new.put(CEL_ROLES + key.removeprefix(_CEL_ROLES), orjson.dumps(kept))
+    await new.put(CEL_ROLES + key.removeprefix(_CEL_ROLES), orjson.dumps(values))

@@ -1,5 +1,7 @@
-"""Roles with CEL programs, as in OpenBao. A program decides who can log in, and returns the settings of the token:
-``cel/role`` and ``cel/login``."""
+"""CEL roles, as in OpenBao (``cel/role`` and ``cel/login``).
+
+A role's CEL program decides who can log in, and returns the token settings.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +37,8 @@ SCHEMA: Final = Schema(
         },
     },
 )  # fmt: skip
-"""OpenBao's types, without the fields that it ignores, and ``entity_id``, which could be anybody's. Lifetimes are in
-nanoseconds. ``issue_time`` has no effect, but OpenBao needs it."""
+"""OpenBao's types, without the fields that it ignores and without ``entity_id``, which would allow impersonating any
+entity. Durations are in nanoseconds. ``issue_time`` has no effect, but OpenBao requires it."""
 _TYPES = {0: "default", 1: "service", 2: "batch"}
 _FAILED = "error executing cel program: "
 
@@ -64,29 +66,29 @@ class CelLoginParams(Params):
 
 
 class CelLogins(CelEngine, OidcLogins):
-    """The routes of roles with programs."""
+    """Endpoints for CEL roles and CEL login."""
 
     schema = SCHEMA
 
     @list_("cel/role")
     async def list_cel_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the roles with CEL programs."""
+        """List the CEL roles."""
         return await listed(req, CEL_ROLES, p)
 
     @read("cel/role/{name}")
     async def read_cel_role(self, req: Request, p: CelRoleName) -> dict[str, Any]:
-        """Show a role with a CEL program."""
+        """Read a CEL role."""
         role = existing(await self.cel_role(req.storage, p.name))
         return {"name": p.name, **role}
 
     @update("cel/role/{name}")
     async def write_cel_role(self, req: Request, p: CelRole) -> dict[str, Any]:
-        """Create or replace a role. Its program decides who can log in, and with which policies."""
+        """Create or replace a CEL role. Its program decides who can log in, and with which policies."""
         return await self._keep_cel_role(req, p, {name: getattr(p, name) for name in CelRole.specs if name != "name"})
 
     @patch("cel/role/{name}")
     async def patch_cel_role(self, req: Request, p: CelRole) -> dict[str, Any]:
-        """Change a role. Settings that are missing stay as they are."""
+        """Update a CEL role. Settings that are omitted keep their values."""
         role = await self.cel_role(req.storage, p.name)
         if role is None:
             raise InvalidRequest("Unable to fetch cel role entry to patch")
@@ -94,12 +96,12 @@ class CelLogins(CelEngine, OidcLogins):
 
     @delete("cel/role/{name}", loses="nothing")
     async def delete_cel_role(self, req: Request, p: CelRoleName) -> None:
-        """Delete a role. Tokens from earlier logins remain valid, but cannot be renewed."""
+        """Delete a CEL role. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(CEL_ROLES + p.name)
 
     @update("cel/login", auth=False)
     async def log_in_by_cel(self, req: Request, p: CelLoginParams) -> Response:
-        """Log in with a token, as the program of the role decides."""
+        """Log in with a JWT, which the role's CEL program evaluates."""
         config = await self.configured(req.storage)
         name = p.role or config.default_role
         if not name:
@@ -108,10 +110,10 @@ class CelLogins(CelEngine, OidcLogins):
         if role is None:
             raise InvalidRequest(f'role "{name}" could not be found')
         leeways = role["clock_skew_leeway"], role["expiration_leeway"], role["not_before_leeway"]
-        found = await self.verified(config, p.jwt, *leeways)
+        payload = await self.verified(config, p.jwt, *leeways)
         if role["bound_audiences"]:
-            claims.check_audience(found, role["bound_audiences"])
-        result = await self.programs.evaluate(role["cel_program"], self.clock.time(), {"claims": found})
+            claims.check_audience(payload, role["bound_audiences"])
+        result = await self.programs.evaluate(role["cel_program"], self.clock.time(), {"claims": payload})
         if isinstance(result, str):
             raise InvalidRequest(f"{_FAILED}CEL role '{name}' blocked authorization with message: {result}")
         if result is False:
@@ -126,42 +128,43 @@ class CelLogins(CelEngine, OidcLogins):
             return await super().renew_login(req, auth)
         if await self.cel_role(req.storage, auth.internal["cel_role"]) is None:
             raise InvalidRequest("the role of this token has been deleted; it cannot be renewed")
-        ttl, max_ttl = (auth.internal.get(name, 0) for name in ("ttl", "max_ttl"))  # older tokens do not have them
+        ttl, max_ttl = (auth.internal.get(name, 0) for name in ("ttl", "max_ttl"))  # Older tokens lack these fields.
         return replace(auth, ttl=ttl, max_ttl=max_ttl)
 
     async def _keep_cel_role(self, req: Request, p: CelRole, role: dict[str, Any]) -> dict[str, Any]:
+        """Validate the role's CEL program, store the role, and return it as response data."""
         role["cel_program"] = await self.checked(role["cel_program"])
         req.storage.put(CEL_ROLES + p.name, orjson.dumps(role))
         return {"name": p.name, **role}
 
 
-def _auth(given: Mapping[str, Any], role: str) -> Auth:
-    """Return the login that a program has decided on. Raises InvalidRequest."""
-    lease, alias = given.get("lease_options", {}), given.get("alias")
+def _auth(message: Mapping[str, Any], role: str) -> Auth:
+    """Convert the ``pb.Auth`` returned by a CEL program to an ``Auth``. Raises InvalidRequest if a field is invalid."""
+    lease, alias = message.get("lease_options", {}), message.get("alias")
     if alias is not None and not alias.get("name"):
         raise InvalidRequest("missing name in alias")
-    kind, uses = int(given.get("token_type", 0)), int(given.get("num_uses", 0))
-    if kind not in _TYPES:
+    token_type, uses = int(message.get("token_type", 0)), int(message.get("num_uses", 0))
+    if token_type not in _TYPES:
         raise InvalidRequest("token_type must be 0 (default), 1 (service) or 2 (batch)")
     if uses < 0:
         raise InvalidRequest("num_uses cannot be negative")
-    bound = given.get("bound_cidrs", [])
-    check_cidrs(bound)
-    groups = [each["name"] for each in given.get("group_aliases", ()) if each.get("name")]
+    bound_cidrs = message.get("bound_cidrs", [])
+    check_cidrs(bound_cidrs)
+    groups = [group["name"] for group in message.get("group_aliases", ()) if group.get("name")]
     ttl, max_ttl = _seconds(lease, "TTL"), _seconds(lease, "MaxTTL")
     return Auth(
-        given.get("policies", []),
-        display_name=given.get("display_name", ""),
-        meta=given.get("metadata", {}),
+        message.get("policies", []),
+        display_name=message.get("display_name", ""),
+        meta=message.get("metadata", {}),
         ttl=ttl,
         max_ttl=max_ttl,
-        explicit_max_ttl=_seconds(given, "explicit_max_ttl"),
-        period=_seconds(given, "period"),
+        explicit_max_ttl=_seconds(message, "explicit_max_ttl"),
+        period=_seconds(message, "period"),
         renewable=lease.get("renewable", False),
         num_uses=uses,
-        bound_cidrs=bound,
-        token_type=_TYPES[kind],
-        no_default_policy=given.get("no_default_policy", False),
+        bound_cidrs=bound_cidrs,
+        token_type=_TYPES[token_type],
+        no_default_policy=message.get("no_default_policy", False),
         alias_name=alias["name"] if alias else "",
         alias_meta=alias.get("metadata", {}) if alias else {},
         group_aliases=groups if alias else None,
@@ -169,9 +172,9 @@ def _auth(given: Mapping[str, Any], role: str) -> Auth:
     )
 
 
-def _seconds(given: Mapping[str, Any], name: str) -> int:
-    """Return a lifetime in seconds, rounded up. Raises InvalidRequest if it is negative."""
-    nanoseconds = int(given.get(name, 0))
+def _seconds(message: Mapping[str, Any], name: str) -> int:
+    """Return the nanosecond field ``name`` in seconds, rounded up. Raises InvalidRequest if it is negative."""
+    nanoseconds = int(message.get(name, 0))
     if nanoseconds < 0:
         raise InvalidRequest(f"{name} cannot be negative")
     return math.ceil(nanoseconds / 1e9)

@@ -1,4 +1,4 @@
-"""Pure functions that check the claims of a token, and read the data for a login from them."""
+"""Pure functions that validate the claims of a JWT and extract login data from them."""
 
 from __future__ import annotations
 
@@ -21,29 +21,34 @@ _FIELD = re.compile(r"\s*((?:\.\w+)+)\s*")
 
 
 def check_times(claims: Claims, now: float, skew: int, expiration: int, not_before: int) -> None:
-    """Raise InvalidRequest unless the token is valid now. ``skew``, ``expiration`` and ``not_before`` are leeways in
-    seconds. 0 means the default, and a negative value means none."""
-    issued, starts, ends = _time(claims, "iat"), _time(claims, "nbf"), _time(claims, "exp")
-    if not (issued or starts or ends):
+    """Raise InvalidRequest unless the token is valid at ``now``.
+
+    ``skew``, ``expiration`` and ``not_before`` are leeways in seconds. 0 selects the default, and a negative value
+    disables the leeway.
+    """
+    issued, valid_from, expires_at = _time(claims, "iat"), _time(claims, "nbf"), _time(claims, "exp")
+    if not (issued or valid_from or expires_at):
         raise invalid("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
-    allowed = _setting(skew, _SKEW)
-    if not ends:
-        ends = max(issued, starts) + _setting(expiration, _LEEWAY)
-    if not starts:
-        starts = issued or ends - _setting(not_before, _LEEWAY)
-    if now >= ends + allowed:
+    leeway = _setting(skew, _SKEW)
+    if not expires_at:
+        expires_at = max(issued, valid_from) + _setting(expiration, _LEEWAY)
+    if not valid_from:
+        valid_from = issued or expires_at - _setting(not_before, _LEEWAY)
+    if now >= expires_at + leeway:
         raise invalid("invalid expiration time (exp) claim: token is expired")
-    if starts > now + allowed:
+    if valid_from > now + leeway:
         raise invalid("invalid not before (nbf) claim: token not yet valid")
-    if issued > now + allowed:
+    if issued > now + leeway:
         raise invalid("invalid issued at (iat) claim: token issued in the future")
 
 
 def check_login_time(claims: Claims, now: float, max_age: int) -> None:
-    """Raise InvalidRequest if the user has logged in at the issuer more than ``max_age`` seconds ago (``auth_time``,
-    OpenID Connect Core 3.1.3.7). 0: any time."""
-    at = claims.get("auth_time")
-    if max_age and not (isinstance(at, int | float) and now - max_age - _SKEW <= at):
+    """Raise InvalidRequest if the user authenticated at the issuer more than ``max_age`` seconds ago.
+
+    This checks ``auth_time`` (OpenID Connect Core 3.1.3.7). A ``max_age`` of 0 disables the check.
+    """
+    auth_time = claims.get("auth_time")
+    if max_age and not (isinstance(auth_time, int | float) and now - max_age - _SKEW <= auth_time):
         raise invalid("the user has logged in too long ago")
 
 
@@ -55,7 +60,7 @@ def check_audience(claims: Claims, expected: Sequence[str]) -> None:
     if not expected:
         if audiences:
             raise InvalidRequest("audience claim found in JWT but no audiences bound to the role")
-    elif not isinstance(audiences, list) or not any(each in expected for each in audiences):
+    elif not isinstance(audiences, list) or not any(audience in expected for audience in audiences):
         raise invalid("invalid audience (aud) claim: audience claim does not match any expected audience")
 
 
@@ -69,23 +74,24 @@ def check_party(claims: Claims, client_id: str) -> None:
 
 
 def check_bound(claims: Claims, bound: Mapping[str, Any], *, globs: bool) -> None:
-    """Raise InvalidRequest unless each claim in ``bound`` has one of its allowed values. ``globs``: whether these can
-    contain ``*``."""
+    """Raise InvalidRequest unless each claim in ``bound`` has an allowed value. ``globs`` enables ``*`` wildcards."""
     for name, allowed in bound.items():
         value = find(claims, name)
         if value is _MISSING:
             raise InvalidRequest(f'error validating claims: claim "{name}" is missing')
         values = value if isinstance(value, list) else [value]
-        wanted = allowed if isinstance(allowed, list) else [allowed]
-        if not any(_fits(each, wanted, globs=globs) for each in values):
+        allowed_values = allowed if isinstance(allowed, list) else [allowed]
+        if not any(_fits(item, allowed_values, globs=globs) for item in values):
             raise InvalidRequest(
                 f'error validating claims: claim "{name}" does not match any associated bound claim values'
             )
 
 
 def user(claims: Claims, name: str, *, pointer: bool) -> str:
-    """Return the claim that identifies the user. ``pointer``: whether ``name`` is a JSON pointer. Raises
-    InvalidRequest."""
+    """Return the claim that identifies the user. If ``pointer`` is true, ``name`` may be a JSON pointer.
+
+    Raises InvalidRequest unless the claim is a non-empty string.
+    """
     value = find(claims, name) if pointer else claims.get(name, _MISSING)
     if value is _MISSING:
         raise InvalidRequest(f'claim "{name}" not found in token')
@@ -95,7 +101,7 @@ def user(claims: Claims, name: str, *, pointer: bool) -> str:
 
 
 def omits_groups(claims: Claims, name: str) -> bool:
-    """Return whether the user has groups that the token does not contain, because there are too many."""
+    """Return whether the issuer left the groups out of the token because there are too many (group overage)."""
     names = claims.get("_claim_names")  # OpenID Connect Core 5.6.2
     return (isinstance(names, dict) and name.removeprefix("/") in names) or str(
         claims.get("hasgroups")
@@ -103,8 +109,10 @@ def omits_groups(claims: Claims, name: str) -> bool:
 
 
 def groups(claims: Claims, name: str) -> list[str] | None:
-    """Return the names of the user's groups, or None if the token does not have the claim: many providers leave it out
-    for users without groups. Raises InvalidRequest."""
+    """Return the user's group names, or None if the claim is absent, as it often is for users without groups.
+
+    Raises InvalidRequest if the groups were omitted because of overage, or are not strings.
+    """
     value = find(claims, name)
     if value is _MISSING:
         if omits_groups(claims, name):
@@ -114,44 +122,46 @@ def groups(claims: Claims, name: str) -> list[str] | None:
             )
         return None
     values = value if isinstance(value, list) else [value]
-    for each in values:
-        if not isinstance(each, str):
-            raise InvalidRequest(f"value {str(each)[:64]} in groups claim could not be parsed as string")
+    for group in values:
+        if not isinstance(group, str):
+            raise InvalidRequest(f"value {str(group)[:64]} in groups claim could not be parsed as string")
     return values
 
 
 def metadata(claims: Claims, mappings: Mapping[str, str]) -> dict[str, str]:
-    """Return the metadata for a login. ``mappings`` contains the metadata key for each claim. Missing claims are left
-    out. Claims that are no text are converted to JSON."""
-    found = {}
+    """Return login metadata from claims. ``mappings`` maps each claim to a metadata key.
+
+    Missing claims are skipped, and values that are not strings are encoded as JSON.
+    """
+    result = {}
     for claim, name in mappings.items():
         value = find(claims, claim)
         if value is _MISSING:
             continue
-        found[name] = value if isinstance(value, str) else orjson.dumps(value).decode()
-    return found
+        result[name] = value if isinstance(value, str) else orjson.dumps(value).decode()
+    return result
 
 
 def fill(template: str, claims: Claims) -> str:
-    """Replace ``{{ .claim }}`` in ``template`` by the value of the claim. Raises InvalidRequest."""
+    """Replace each ``{{ .claim }}`` in ``template`` with its value. Raises InvalidRequest unless that is a string."""
 
     def value(expression: re.Match[str]) -> str:
         name = _FIELD.fullmatch(expression[1])
-        found = None if name is None else find(claims, name[1].replace(".", "/"))
-        if not isinstance(found, str):
+        claim = None if name is None else find(claims, name[1].replace(".", "/"))
+        if not isinstance(claim, str):
             raise InvalidRequest(f"{expression[0][:64]} in a policy's name is not a claim of the token that is a text")
-        return found
+        return claim
 
     return _EXPRESSION.sub(value, template)
 
 
 def check_template(template: str) -> None:
-    """Raise InvalidRequest if ``template`` contains an expression that ``fill`` does not support."""
-    rest = _EXPRESSION.sub(lambda found: found[0] if _FIELD.fullmatch(found[1]) is None else " ", template)
+    """Raise InvalidRequest if ``template`` contains an expression that ``render_template`` does not support."""
+    rest = _EXPRESSION.sub(lambda match: match[0] if _FIELD.fullmatch(match[1]) is None else " ", template)
     start = rest.find("{{")
     if start >= 0:
-        wrong = rest[start : start + 64].partition("}}")
-        raise InvalidRequest(f"{''.join(wrong[:2])} is not supported in token_policies: use {{{{ .claim }}}}")
+        unsupported = rest[start : start + 64].partition("}}")
+        raise InvalidRequest(f"{''.join(unsupported[:2])} is not supported in token_policies: use {{{{ .claim }}}}")
 
 
 def find(claims: Claims, name: str) -> Any:
@@ -172,10 +182,12 @@ def find(claims: Claims, name: str) -> Any:
 
 
 def invalid(reason: str) -> InvalidRequest:
+    """Return the error for a token that fails validation."""
     return InvalidRequest(f"error validating token: {reason}")
 
 
 def _time(claims: Claims, name: str) -> float:
+    """Return a timestamp claim, or 0 if it is absent. Raises InvalidRequest if it is not a number."""
     value = claims.get(name) or 0
     if not isinstance(value, int | float) or isinstance(value, bool):
         raise invalid(f"the claim {name} is not a time")
@@ -183,10 +195,14 @@ def _time(claims: Claims, name: str) -> float:
 
 
 def _setting(seconds: int, default: int) -> int:
+    """Return the effective leeway: ``default`` for 0, and 0 for a negative setting."""
     return default if seconds == 0 else max(seconds, 0)
 
 
 def _fits(value: Any, allowed: Sequence[Any], *, globs: bool) -> bool:
+    """Return whether a claim value equals, or with ``globs`` matches, an allowed value. Booleans never equal
+    numbers.
+    """
     if globs:
-        return isinstance(value, str) and matches(value, [str(each) for each in allowed])
-    return any(value == each and isinstance(value, bool) == isinstance(each, bool) for each in allowed)
+        return isinstance(value, str) and matches(value, [str(candidate) for candidate in allowed])
+    return any(value == candidate and isinstance(value, bool) == isinstance(candidate, bool) for candidate in allowed)

@@ -21,7 +21,7 @@ _PAIR = {"jwks_url", "jwks_ca_pem"}
 
 @dataclass(frozen=True, slots=True)
 class Config(Settings):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     oidc_discovery_url: Annotated[str, Field("URL of the issuer, below which its discovery document is.")] = ""
     oidc_discovery_ca_pem: Annotated[str, Field("CA certificates for it, in PEM, instead of the system's.")] = ""
@@ -58,7 +58,7 @@ class Config(Settings):
         return Settings.wire(self) | {"provider_config": shown(self.provider_config), "status": "valid"}
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong, or if settings contradict each other."""
+        """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if sum(1 for name in _SOURCES if getattr(self, name)) != 1:
             raise InvalidRequest(f"exactly one of {', '.join(map(repr, _SOURCES))} must be set")
         for algorithm in self.jwt_supported_algs:
@@ -67,8 +67,8 @@ class Config(Settings):
         for pem in self.jwt_validation_pubkeys:
             parse_keys(pem)
         for pair in self.jwks_pairs:
-            texts = isinstance(pair, dict) and all(isinstance(each, str) for each in pair.values())
-            if not (texts and pair.keys() <= _PAIR and pair.get("jwks_url")):
+            all_strings = isinstance(pair, dict) and all(isinstance(value, str) for value in pair.values())
+            if not (all_strings and pair.keys() <= _PAIR and pair.get("jwks_url")):
                 raise InvalidRequest("jwks_pairs must be a list of objects with jwks_url, and perhaps jwks_ca_pem")
         cas = [pair.get("jwks_ca_pem") for pair in self.jwks_pairs]
         cas += [
@@ -83,8 +83,8 @@ class Config(Settings):
             raise InvalidRequest("'oidc_discovery_url' must be set for OIDC")
         if self.oidc_response_mode not in ("", "query", "form_post"):
             raise InvalidRequest(f'invalid response_mode: "{self.oidc_response_mode[:64]}"')
-        if strange := [each for each in self.oidc_response_types if each not in ("code", "id_token")]:
-            raise InvalidRequest(f"invalid response_types {strange}. 'code' and 'id_token' are allowed")
+        if unsupported := [value for value in self.oidc_response_types if value not in ("code", "id_token")]:
+            raise InvalidRequest(f"invalid response_types {unsupported}. 'code' and 'id_token' are allowed")
         if "id_token" in self.oidc_response_types and self.oidc_response_mode != "form_post":
             raise InvalidRequest("a 'response_type' of 'id_token' needs a 'response_mode' of 'form_post'")
         if len(self.override_allowed_server_names) > 1:
@@ -96,24 +96,24 @@ class ConfigParams(Params, fields_of=Config):
 
 
 class Configured(ShownConfig[Config]):
-    """The routes of the configuration."""
+    """Configuration endpoints."""
 
     record = Config
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the token issuer. Settings that are missing get their defaults."""
+        """Configure the token issuer. Settings that are omitted are reset to their defaults."""
         config = Config.given(p)
         warnings = []
-        if strange := without_effect(config.provider_config):
+        if ignored := without_effect(config.provider_config):
             provider = config.provider_config["provider"]
-            warnings.append(f"provider_config has settings without effect for {provider}: {', '.join(strange)[:200]}")
+            warnings.append(f"provider_config has settings without effect for {provider}: {', '.join(ignored)[:200]}")
         keys = KeySet(config, self.clock, server_credentials=self.context.server_credentials, files=self.context.files)
         try:
             await keys.fetch()
         except Unreachable as error:
-            what = "oidc discovery URL" if config.oidc_discovery_url else "jwks URL"
-            problem = f"error checking {what}: {error}"
+            source = "oidc discovery URL" if config.oidc_discovery_url else "jwks URL"
+            problem = f"error checking {source}: {error}"
             if not p.skip_jwks_validation:
                 raise InvalidRequest(problem) from None
             warnings.append(problem)

@@ -1,4 +1,4 @@
-"""The public keys that verify tokens. They are configured, or fetched from the issuer and cached."""
+"""The public keys that verify JWTs, which are either configured statically or fetched from the issuer and cached."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from .config import Config
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
-"""All are asymmetric. HMAC is not allowed, since anybody could sign tokens with the public key as its secret."""
-_KEPT_SECONDS = 300.0  # then the keys are fetched again, to remove withdrawn ones
-_PAUSE_SECONDS = 10.0  # minimum time between fetches for unknown keys: anybody can send such tokens
-_PATIENCE = 1.0  # how many seconds logins with a known key wait for newer keys
-_MAX_INLINE_TOKEN_LENGTH = 4096  # characters; longer tokens are verified in a thread
+"""Only asymmetric algorithms are allowed. With HMAC, anyone could sign tokens by using the public key as the secret."""
+_KEPT_SECONDS = 300.0  # Keys are then fetched again, so that withdrawn keys are dropped.
+_PAUSE_SECONDS = 10.0  # Rate limit for fetches caused by unknown keys, which anyone can trigger.
+_PATIENCE = 1.0  # How long a login with a cached key waits for a refresh.
+_MAX_INLINE_TOKEN_LENGTH = 4096  # In characters. Longer tokens are verified in a thread.
 _NO_KEY = "error verifying token signature: no known key successfully validated the token signature"
 
 
@@ -36,8 +36,11 @@ class Unreachable(InvalidRequest):
 
 
 class KeySet:
-    """The keys for one configuration. ``own_issuer``: whether the issuer must have the name under which it is found.
-    ``server_credentials`` and ``files``: see ``Context``."""
+    """The verification keys for one configuration.
+
+    If ``match_issuer`` is true, the issuer in the discovery document must equal the discovery URL. See ``Context`` for
+    ``server_credentials`` and ``files``.
+    """
 
     def __init__(
         self, config: Config, clock: Clock, *, own_issuer: bool = True, server_credentials: bool = False,
@@ -47,14 +50,15 @@ class KeySet:
         self.issuer, self._own_issuer = config.bound_issuer, own_issuer
         self._clock = clock
         self._algorithms = config.jwt_supported_algs or ALGORITHMS
-        trusted = config.jwks_ca_pem if config.jwks_url else config.oidc_discovery_ca_pem
-        name = next(iter(config.override_allowed_server_names), "")
-        self.client = HttpClient(trusted, server_name=name)
+        ca_pem = config.jwks_ca_pem if config.jwks_url else config.oidc_discovery_ca_pem
+        server_name = next(iter(config.override_allowed_server_names), "")
+        self.client = HttpClient(ca_pem, server_name=server_name)
         self._pairs = [
-            (pair["jwks_url"], HttpClient(pair.get("jwks_ca_pem", ""), server_name=name)) for pair in config.jwks_pairs
+            (pair["jwks_url"], HttpClient(pair.get("jwks_ca_pem", ""), server_name=server_name))
+            for pair in config.jwks_pairs
         ]
-        self._sets: dict[int, Sequence[tuple[str, Any]]] = {}  # the last answer of each key set
-        self.product = known_as(config.provider_config)(config, trusted, clock, files)
+        self._sets: dict[int, Sequence[tuple[str, Any]]] = {}  # The last keys fetched from each JWKS URL.
+        self.product = known_as(config.provider_config)(config, ca_pem, clock, files)
         self.product.server_credentials = server_credentials
         self.document: Mapping[str, Any] = {}
         self._keys: Sequence[tuple[str, Any]] = [
@@ -71,7 +75,7 @@ class KeySet:
             await client.close()
 
     async def verify(self, token: str) -> Mapping[str, Any]:
-        """Verify the signature of a token and return its claims. Raises InvalidRequest."""
+        """Verify the signature of a JWT and return its claims. Raises InvalidRequest if verification fails."""
         try:
             parsed = WebToken.parse(token)
         except ValueError as error:
@@ -83,34 +87,39 @@ class KeySet:
         if await self._is_signed(parsed.jws):
             return parsed.claims
         if not self._fixed:
-            await self._refresh(needed=True)  # the issuer may have a new key
+            await self._refresh(needed=True)  # The issuer may have rotated its keys.
             if await self._is_signed(parsed.jws):
                 return parsed.claims
         raise invalid(_NO_KEY)
 
     async def _is_signed(self, token: Jws) -> bool:
-        """Like ``_knows``. Verifies in a thread if that takes longer than waking one, which is not so with RSA,
-        unless the token is long: PyJWT decodes it again for each key, which takes milliseconds at the maximum size."""
+        """Return whether a cached key verifies the signature, using a thread if verification is slow.
+
+        RSA verification is faster than a thread handoff, so it runs inline unless the token is long: PyJWT decodes the
+        token again for each key, which takes milliseconds at the maximum size.
+        """
         if token.header["alg"].startswith(("RS", "PS")) and len(token.compact) <= _MAX_INLINE_TOKEN_LENGTH:
             return self._knows(token)
         return await run_in_thread(self._knows, token)
 
     def _knows(self, token: Jws) -> bool:
-        """Return whether one of the keys has signed the token."""
-        wanted = token.header.get("kid")
-        candidates = (key for kid, key in self._keys if not kid or wanted in (None, kid))
+        """Return whether any cached key that matches the token's ``kid`` verifies its signature."""
+        token_kid = token.header.get("kid")
+        candidates = (key for kid, key in self._keys if not kid or token_kid in (None, kid))
         return any(token.is_signed_with(key, self._algorithms) for key in candidates)
 
     async def _refresh(self, *, needed: bool = False) -> None:
-        """Fetch the keys if there are none, or if they may have changed. ``needed``: no known key fits. Raises
-        InvalidRequest if there are still none."""
+        """Refresh the keys, subject to the rate limit. ``needed`` means that no cached key verified the token.
+
+        Raises InvalidRequest if the fetch fails and no keys are cached.
+        """
         usable = bool(self._keys) or self._fetched > 0
         problem = await self._refreshing.refresh(self.fetch, usable=usable, needed=needed)
         if problem and not self._keys:
             raise invalid(f"the keys of the issuer cannot be fetched: {problem}")
 
     async def discovered(self) -> Mapping[str, Any]:
-        """Return the discovery document of the issuer. Raises InvalidRequest."""
+        """Return the issuer's OIDC discovery document. Raises InvalidRequest if it cannot be fetched."""
         if not self.document:
             await self._refresh(needed=True)
         if not self.document:
@@ -118,54 +127,58 @@ class KeySet:
         return self.document
 
     async def fetch(self) -> None:
-        """Fetch the keys of the issuer, unless the configuration contains them. If there are several key sets, all that
-        answer are used. Raises Unreachable if one does not."""
+        """Fetch the issuer's keys, unless they are configured statically.
+
+        Raises KeyFetchError if any JWKS URL fails. The keys from the others are still used.
+        """
         if self._fixed:
             return
         sources = self._pairs or [(await self._place(), self.client)]
-        fetching = (self._fetch_set(number, *source) for number, source in enumerate(sources))
-        for problem in await asyncio.gather(*fetching, return_exceptions=True):
-            if problem is not None:
-                raise problem
+        fetches = (self._fetch_set(index, *source) for index, source in enumerate(sources))
+        for error in await asyncio.gather(*fetches, return_exceptions=True):
+            if error is not None:
+                raise error
         self._fetched = self._clock.time()
 
     async def _place(self) -> str:
-        """Return the URL of the key set, which the discovery document may name. Raises Unreachable."""
+        """Return the JWKS URL, from the configuration or by OIDC discovery. Raises KeyFetchError if discovery fails."""
         config = self.config
         url = config.jwks_url
         if not url:
             base = config.oidc_discovery_url.rstrip("/")
             document = await self._json(f"{base}/.well-known/openid-configuration", self.client)
             issuer, url = document.get("issuer"), document.get("jwks_uri") or ""
-            strange = self._own_issuer and str(issuer).rstrip("/") != base
-            if not isinstance(url, str) or not isinstance(issuer, str) or strange:
+            issuer_mismatch = self._own_issuer and str(issuer).rstrip("/") != base
+            if not isinstance(url, str) or not isinstance(issuer, str) or issuer_mismatch:
                 raise Unreachable("the discovery document is of another issuer, or names no jwks_uri")
             self.document, self.issuer = document, config.bound_issuer or issuer
         return url
 
-    async def _fetch_set(self, number: int, url: str, client: HttpClient) -> None:
-        found = (await self._json(url, client)).get("keys")
-        if not isinstance(found, list):
+    async def _fetch_set(self, index: int, url: str, client: HttpClient) -> None:
+        """Fetch one JWKS, and replace the signing keys cached for the source at ``index``."""
+        jwks = (await self._json(url, client)).get("keys")
+        if not isinstance(jwks, list):
             raise Unreachable("the answer is not a key set")
         keys = []
-        for each in found:
+        for jwk in jwks:
             try:
-                if isinstance(each, dict) and each.get("kty") != "oct" and each.get("use") in (None, "sig"):
-                    keys.append((str(each.get("kid") or ""), key_from_jwk(each)))
+                if isinstance(jwk, dict) and jwk.get("kty") != "oct" and jwk.get("use") in (None, "sig"):
+                    keys.append((str(jwk.get("kid") or ""), key_from_jwk(jwk)))
             except ValueError:
-                continue  # an unsupported key type
-        self._sets[number] = keys
-        self._keys = [key for each in self._sets.values() for key in each]
+                continue  # Unsupported key type.
+        self._sets[index] = keys
+        self._keys = [key for key_list in self._sets.values() for key in key_list]
 
     async def _json(self, url: str, client: HttpClient) -> Mapping[str, Any]:
+        """Fetch a JSON object. Raises KeyFetchError on failure."""
         try:
             response = await self.product.fetch(client, url)
         except TransportError as error:
             raise Unreachable(str(error)) from None
-        answer = object_in(response.body) if response.status == 200 else None
-        if answer is None:
+        body = object_in(response.body) if response.status == 200 else None
+        if body is None:
             raise Unreachable(f"status {response.status}, and no JSON object")
-        return answer
+        return body
 
 
 def parse_keys(pem: str) -> Sequence[Any]:

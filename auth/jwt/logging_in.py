@@ -1,4 +1,4 @@
-"""The common part of all logins: it creates a login from a role and the claims of a user."""
+"""Logic shared by JWT, CEL and OIDC logins: token verification, and building the response from a role and claims."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from .roles import Role, Roles
 
 
 class LoggingIn(Roles):
+    """Base class of the JWT, CEL and OIDC login endpoints."""
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._keys: KeySet | None = None
@@ -29,8 +31,10 @@ class LoggingIn(Roles):
         return config
 
     async def wanted(self, storage: ReadView, name: str) -> tuple[Config, str, Role]:
-        """Return the configuration, and the name and settings of a role. If ``name`` is empty, this is the default
-        role. Raises InvalidRequest."""
+        """Return the configuration, and the name and settings of a role. An empty ``name`` selects the default role.
+
+        Raises InvalidRequest if the configuration or the role does not exist.
+        """
         config = await self.configured(storage)
         name = name or config.default_role
         if not name:
@@ -41,44 +45,49 @@ class LoggingIn(Roles):
         return config, name, role
 
     async def verified(
-        self, config: Config, text: str, skew: int, expiration: int, not_before: int
+        self, config: Config, token: str, skew: int, expiration: int, not_before: int
     ) -> Mapping[str, Any]:
-        """Verify the signature, issuer and times of a token that a client has sent, and return its claims. The leeways
-        are those of ``check_times``. Raises InvalidRequest."""
-        if not text:
+        """Verify the signature, issuer and validity period of a JWT, and return its claims.
+
+        The leeways are those of ``check_times``. Raises InvalidRequest if the token is invalid.
+        """
+        if not token:
             raise InvalidRequest("missing token")
         keys = await self.key_set(config)
-        found = await keys.verify(text.strip())
-        if keys.issuer and found.get("iss") != keys.issuer:
+        payload = await keys.verify(token.strip())
+        if keys.issuer and payload.get("iss") != keys.issuer:
             raise claims.invalid("invalid issuer (iss) claim")
-        claims.check_times(found, self.clock.time(), skew, expiration, not_before)
-        return found
+        claims.check_times(payload, self.clock.time(), skew, expiration, not_before)
+        return payload
 
     async def logged_in(
-        self, req: Request, name: str, role: Role, found: Mapping[str, Any], tokens: Mapping[str, Any], keys: KeySet
+        self, req: Request, name: str, role: Role, payload: Mapping[str, Any], tokens: Mapping[str, Any], keys: KeySet
     ) -> Response:
-        """Return the login of a user with the verified claims ``found``. ``tokens``: those of the OpenID provider, if
-        there is one. Raises InvalidRequest and PermissionDenied."""
+        """Check the verified claims in ``payload`` against a role, and return the login response.
+
+        ``tokens`` holds the OIDC provider's tokens, if any. Raises PermissionDenied if the role does not allow the
+        client's address, and InvalidRequest if the claims do not satisfy the role.
+        """
         if not role.settings.allows(req.remote_address):
             raise PermissionDenied
-        if role.bound_subject and found.get("sub") != role.bound_subject:
+        if role.bound_subject and payload.get("sub") != role.bound_subject:
             raise claims.invalid("invalid subject (sub) claim")
-        found = await keys.product.complete(found, role, str(tokens.get("access_token") or ""), keys.document)
-        claims.check_bound(found, role.bound_claims, globs=role.bound_claims_type == "glob")
-        user = claims.user(found, role.user_claim, pointer=role.user_claim_json_pointer)
-        meta = claims.metadata(found, role.claim_mappings)
-        told = {}
-        if role.role_type == "oidc":  # otherwise the client has sent them, and nobody has checked them
-            told = {f"oauth2_{each}": str(tokens[each]) for each in role.oauth2_metadata if tokens.get(each)}
+        payload = await keys.product.complete(payload, role, str(tokens.get("access_token") or ""), keys.document)
+        claims.check_bound(payload, role.bound_claims, globs=role.bound_claims_type == "glob")
+        user = claims.user(payload, role.user_claim, pointer=role.user_claim_json_pointer)
+        meta = claims.metadata(payload, role.claim_mappings)
+        oauth2_meta = {}
+        if role.role_type == "oidc":  # For other roles, the tokens come from the client and are unverified.
+            oauth2_meta = {f"oauth2_{kind}": str(tokens[kind]) for kind in role.oauth2_metadata if tokens.get(kind)}
         auth = role.settings.auth(
-            req.remote_address, display_name=user, meta={**meta, **told, "role": name}, alias_name=user,
+            req.remote_address, display_name=user, meta={**meta, **oauth2_meta, "role": name}, alias_name=user,
             alias_meta={**meta, "role": name}, internal={"role": name},
         )  # fmt: skip
         if role.token_policies_template_claims:
-            auth = dataclasses.replace(auth, policies=[claims.fill(policy, found) for policy in auth.policies])
+            auth = dataclasses.replace(auth, policies=[claims.fill(policy, payload) for policy in auth.policies])
         warnings = []
         if role.groups_claim:
-            groups = claims.groups(found, role.groups_claim)
+            groups = claims.groups(payload, role.groups_claim)
             if groups is None:
                 warnings.append(
                     f'the token has no claim "{role.groups_claim}", so the user counts as a member of no group'

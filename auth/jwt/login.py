@@ -1,4 +1,4 @@
-"""Logins with a token that the client sends."""
+"""Login with a JWT sent by the client."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ class LoginParams(Params):
 
 
 class JwtLogins(CelLogins):
-    """Log in with a JSON web token of another issuer, or through an OpenID provider."""
+    """Authenticate with a JSON Web Token (JWT) from an external issuer, or through an OIDC provider."""
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in with a token."""
+        """Log in with a JWT."""
         config, name, role = await self.wanted(req.storage, p.role)
         if role.role_type == "oidc":
             raise InvalidRequest("role with oidc role_type is not allowed")
-        found = await self.verified(
+        payload = await self.verified(
             config, p.jwt, role.clock_skew_leeway, role.expiration_leeway, role.not_before_leeway
         )
-        claims.check_login_time(found, self.clock.time(), role.max_age)
-        claims.check_audience(found, role.bound_audiences)
+        claims.check_login_time(payload, self.clock.time(), role.max_age)
+        claims.check_audience(payload, role.bound_audiences)
         tokens = {"access_token": p.distributed_claim_access_token}
-        return await self.logged_in(req, name, role, found, tokens, await self.key_set(config))
+        return await self.logged_in(req, name, role, payload, tokens, await self.key_set(config))
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         if internal.get("role_type") == "cel":

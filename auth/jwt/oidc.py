@@ -1,9 +1,9 @@
-"""Logins through an OpenID provider: the authorization code flow with PKCE, and device codes.
+"""OIDC login: the authorization code flow with PKCE, and the device authorization flow.
 
-The ``callback_mode`` of the role determines how the client gets the result. ``client``: the provider redirects the
-browser to the client, which sends the code to ``oidc/callback``. ``direct``: the provider redirects the browser to this
-server. ``device``: there is no redirect. With ``direct`` and ``device``, the client polls ``oidc/poll`` until the login
-is complete.
+The role's ``callback_mode`` determines how the client gets the result. With ``client``, the provider redirects the
+browser to the client, which sends the code to ``oidc/callback``. With ``direct``, it redirects the browser to this
+server. With ``device``, there is no redirect. In the last two modes, the client polls ``oidc/poll`` until the login is
+complete.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class PollParams(Params):
 
 
 class OidcLogins(LoggingIn):
-    """The routes of logins through an OpenID provider."""
+    """OIDC login endpoints."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -69,50 +69,55 @@ class OidcLogins(LoggingIn):
 
     @update("oidc/auth_url", auth=False, writes=False)
     async def begin(self, req: Request, p: BeginParams) -> dict[str, Any]:
-        """Begin a login. The response contains the URL that the user has to open."""
+        """Start an OIDC login. Returns the authorization URL that the user must open."""
         config, name, role = await self.wanted(req.storage, p.role)
         if role.role_type != "oidc" or not config.oidc_client_id:
             raise InvalidRequest("OIDC login is not configured for this mount")
         provider = await self._provider(config)
-        ends = int(self.clock.time()) + states.LIFETIME
-        state = State(role=name, ends=ends, client_nonce=p.client_nonce, address=req.remote_address)
+        expires_at = int(self.clock.time()) + states.LIFETIME
+        state = State(role=name, ends=expires_at, client_nonce=p.client_nonce, address=req.remote_address)
         if role.callback_mode == "device":
             return await self._begin_device(req, role, state, provider)
         if not p.redirect_uri:
             raise InvalidRequest("missing redirect_uri")
         uri, page = p.redirect_uri, ""
-        own = uri.replace(_PAGES, f"/v1/{self.context.namespace}auth/", 1)  # where this server takes the browser back
+        # This server's API callback that corresponds to a UI callback.
+        server_uri = uri.replace(_PAGES, f"/v1/{self.context.namespace}auth/", 1)
         direct = role.callback_mode == "direct"
-        if not (_allowed(uri, role.allowed_redirect_uris) or (direct and _allowed(own, role.allowed_redirect_uris))):
+        if not (
+            _allowed(uri, role.allowed_redirect_uris) or (direct and _allowed(server_uri, role.allowed_redirect_uris))
+        ):
             return {"auth_url": ""}
         if direct:
-            uri = own
-        elif config.oidc_response_mode == _FORM and own != uri:  # the web page cannot take a form
-            uri, page = own, uri
+            uri = server_uri
+        # The UI cannot receive a form POST, so the server receives it and redirects to the UI.
+        elif config.oidc_response_mode == _FORM and server_uri != uri:
+            uri, page = server_uri, uri
         nonce, verifier = secrets.token_urlsafe(16), secrets.token_urlsafe(48)
         state = replace(state, redirect_uri=uri, page=page, nonce=nonce, verifier=verifier)
-        text = await states.seal(req.storage, state)
-        url = await provider.authorization_url(state, text, role.oidc_scopes, role.max_age)
+        sealed = await states.seal(req.storage, state)
+        url = await provider.authorization_url(state, sealed, role.oidc_scopes, role.max_age)
         if direct:
-            return {"auth_url": url, "state": text, "poll_interval": str(role.poll_interval or 5)}
+            return {"auth_url": url, "state": sealed, "poll_interval": str(role.poll_interval or 5)}
         return {"auth_url": url}
 
     async def _begin_device(self, req: Request, role: Role, state: State, provider: Provider) -> dict[str, Any]:
-        told = await provider.device_authorization(role.oidc_scopes)
-        text = await states.seal(req.storage, replace(state, device=str(told.get("device_code", ""))))
-        names = "verification_uri_complete", "verification_uri", "verification_url"  # Google has the last one
+        """Start a device authorization flow, and return the verification URL, user code and state for the client."""
+        authorization = await provider.device_authorization(role.oidc_scopes)
+        sealed = await states.seal(req.storage, replace(state, device=str(authorization.get("device_code", ""))))
+        names = "verification_uri_complete", "verification_uri", "verification_url"  # Google uses the last name.
         return {
-            "auth_url": next((told[name] for name in names if told.get(name)), ""),
-            "user_code": told.get("user_code", ""),
-            "state": text,
-            "poll_interval": str(role.poll_interval or told.get("interval") or 5),
+            "auth_url": next((authorization[name] for name in names if authorization.get(name)), ""),
+            "user_code": authorization.get("user_code", ""),
+            "state": sealed,
+            "poll_interval": str(role.poll_interval or authorization.get("interval") or 5),
         }
 
     @update("oidc/callback", auth=False, external=True)
     async def post_callback(self, req: Request, p: CallbackParams) -> Response:
-        """Take the form that a browser has brought from the provider. The client then finishes the login.
+        """Receive the provider's form_post response from the browser. The client then completes the login.
 
-        Without oidc_response_mode=form_post, this finishes it immediately.
+        Unless oidc_response_mode is form_post, this completes the login immediately.
         """
         await self._check_configured(req)
         state = await states.open_(req.storage, p.state, self.clock.time())
@@ -125,15 +130,15 @@ class OidcLogins(LoggingIn):
             await self._keep(req, state, {"id_token": p.id_token})
         if not state.page:
             return pages.done()
-        told = {name: getattr(p, name) for name in ("state", "code", "error", "error_description") if getattr(p, name)}
-        return pages.moved(f"{state.page}?{urlencode(told)}")
+        query = {name: getattr(p, name) for name in ("state", "code", "error", "error_description") if getattr(p, name)}
+        return pages.moved(f"{state.page}?{urlencode(query)}")
 
     @read("oidc/callback", auth=False, writes=True, external=True)
     async def callback(self, req: Request, p: CallbackParams) -> Response:
-        """Finish a login with the parameters that the provider added to the redirect."""
+        """Complete an OIDC login with the parameters from the provider's redirect."""
         await self._check_configured(req)
         state = await states.open_(req.storage, p.state, self.clock.time())
-        if state.device:  # it has no nonce, so any ID token of the provider would fit
+        if state.device:  # A device flow state has no nonce, so any ID token from the provider would be accepted.
             raise states.expired()
         with self._alone(state, states.expired()):
             config, name, role = await self.wanted(req.storage, state.role)
@@ -144,13 +149,13 @@ class OidcLogins(LoggingIn):
             if not p.code:
                 p.id_token = p.id_token or str((await self._result(req, state)).get("id_token", ""))
                 req.storage.delete(_done(state))
-            found, tokens = await self._redeem(state, config, role, p)
+            payload, tokens = await self._redeem(state, config, role, p)
             await states.use(req.storage, state, self.clock.time())
-            return await self.logged_in(req, name, role, found, tokens, await self.key_set(config))
+            return await self.logged_in(req, name, role, payload, tokens, await self.key_set(config))
 
     @update("oidc/poll", auth=False, external=True)
     async def poll(self, req: Request, p: PollParams) -> Response:
-        """Get the token after the user has logged in at the provider."""
+        """Poll a direct or device login. Returns the token once the user has logged in at the provider."""
         await self._check_configured(req)
         state = await states.open_(req.storage, p.state, self.clock.time())
         if not state.client_nonce or not _same(p.client_nonce, state.client_nonce):
@@ -158,27 +163,27 @@ class OidcLogins(LoggingIn):
         with self._alone(state, InvalidRequest("slow_down")):
             config, name, role = await self.wanted(req.storage, state.role)
             if state.device:
-                found, tokens = await self._redeem_device(state, config, role)
+                payload, tokens = await self._redeem_device(state, config, role)
             else:
                 result = await self._result(req, state)
-                if refused := result.get("refused"):
-                    raise InvalidRequest(refused)
+                if failure := result.get("refused"):
+                    raise InvalidRequest(failure)
                 if not result.get("confirmed"):
                     raise InvalidRequest(_PENDING[0])
-                found, tokens = result["claims"], result["tokens"]
+                payload, tokens = result["claims"], result["tokens"]
                 req.storage.delete(_done(state))
             await states.use(req.storage, state, self.clock.time())
-            return await self.logged_in(req, name, role, found, tokens, await self.key_set(config))
+            return await self.logged_in(req, name, role, payload, tokens, await self.key_set(config))
 
     async def _check_configured(self, req: Request) -> None:
         if await self.config(req.storage) is None:
             raise InvalidRequest("Vault login failed. Could not load configuration")
 
     @contextmanager
-    def _alone(self, state: State, refusal: InvalidRequest) -> Iterator[None]:
-        """Raise ``refusal`` if another request is finishing this login."""
+    def _alone(self, state: State, error: InvalidRequest) -> Iterator[None]:
+        """Mark this login as being completed, or raise ``error`` if another request is already completing it."""
         if state in self._finishing:
-            raise refusal
+            raise error
         self._finishing.add(state)
         try:
             yield
@@ -186,7 +191,11 @@ class OidcLogins(LoggingIn):
             self._finishing.discard(state)
 
     async def _redeem(self, state: State, config: Config, role: Role, p: CallbackParams) -> _Redeemed:
-        """Return the verified claims of the user, and the tokens of the provider. Raises InvalidRequest."""
+        """Redeem the authorization code or ID token of a callback. Return the verified claims and the provider's
+        tokens.
+
+        Raises InvalidRequest if the provider reported an error or verification fails.
+        """
         if p.error:
             raise Refused(p.error[:64], p.error_description[:256])
         provider = await self._provider(config)
@@ -201,7 +210,10 @@ class OidcLogins(LoggingIn):
         return await provider.claims(tokens, state.nonce, role.bound_audiences, role.max_age), tokens
 
     async def _redeem_device(self, state: State, config: Config, role: Role) -> _Redeemed:
-        """Like ``_redeem``, after the user has typed the code. Raises InvalidRequest, also if they have not yet."""
+        """Redeem a device code. Return the verified claims and the provider's tokens.
+
+        Raises InvalidRequest on failure, and also while authorization is still pending.
+        """
         provider = await self._provider(config)
         try:
             tokens = await provider.tokens({"grant_type": DEVICE_GRANT, "device_code": state.device})
@@ -214,47 +226,53 @@ class OidcLogins(LoggingIn):
     async def _return_directly(
         self, req: Request, state: State, config: Config, role: Role, p: CallbackParams
     ) -> Response:
-        """Store the result for the client that polls, and answer the browser. Unless the role disables it, the user
-        must first confirm that they began this login: an attacker may have sent them the link to get their token."""
-        known = await self._result(req, state)
+        """Handle a callback in ``direct`` mode: store the result for the polling client, and return a page to the
+        browser.
+
+        Unless the role disables it, the user must first confirm that they started this login, because an attacker may
+        have sent them the link in order to obtain their token.
+        """
+        stored = await self._result(req, state)
         if p.confirmation:
-            if not _same(str(known.get("confirmation", "")), p.confirmation):
+            if not _same(str(stored.get("confirmation", "")), p.confirmation):
                 raise InvalidRequest("Vault login failed. This login cannot be confirmed.")
             if p.error:
                 return await self._keep_refusal(req, state, "Vault login failed. The user did not confirm it.")
-            req.storage.put(_done(state), orjson.dumps({**known, "confirmed": True}))
+            req.storage.put(_done(state), orjson.dumps({**stored, "confirmed": True}))
             return pages.done()
-        if known:
+        if stored:
             raise states.expired()
         try:
-            found, tokens = await self._redeem(state, config, role, p)
+            payload, tokens = await self._redeem(state, config, role, p)
         except InvalidRequest as error:
             return await self._keep_refusal(req, state, str(error))
         confirmation, confirmed = secrets.token_urlsafe(24), role.oidc_disable_confirmation
-        shown = {name: tokens[name] for name in ("access_token", "refresh_token", "id_token") if name in tokens}
-        result = {"claims": found, "tokens": shown, "confirmation": confirmation, "confirmed": confirmed}
+        stored_tokens = {name: tokens[name] for name in ("access_token", "refresh_token", "id_token") if name in tokens}
+        result = {"claims": payload, "tokens": stored_tokens, "confirmation": confirmation, "confirmed": confirmed}
         await self._keep(req, state, result)
         if confirmed:
             return pages.done()
         return pages.confirmation(state, req.data["state"], confirmation)
 
     async def _result(self, req: Request, state: State) -> dict[str, Any]:
-        """Return what is stored for the client that polls. It is empty until the browser has returned."""
-        kept = await req.storage.get(_done(state))
-        result: dict[str, Any] = orjson.loads(kept) if kept else {}
+        """Return the stored callback result of a login. It is empty until the browser has reached the callback."""
+        raw = await req.storage.get(_done(state))
+        result: dict[str, Any] = orjson.loads(raw) if raw else {}
         return result
 
     async def _keep(self, req: Request, state: State, result: Mapping[str, Any]) -> None:
+        """Store the callback result of a login, and remove expired results."""
         req.storage.put(_done(state), orjson.dumps(result))
         await states.sweep(req.storage, _DONE, self.clock.time())
 
     async def _keep_refusal(self, req: Request, state: State, reason: str) -> Response:
+        """Store a login failure for the polling client, and return the error page for the browser."""
         await self._keep(req, state, {"refused": reason})
         return pages.refused(reason)
 
 
-def _same(one: str, other: str) -> bool:
-    return secrets.compare_digest(one.encode("utf-8", "surrogatepass"), other.encode("utf-8", "surrogatepass"))
+def _same(first: str, second: str) -> bool:
+    return secrets.compare_digest(first.encode("utf-8", "surrogatepass"), second.encode("utf-8", "surrogatepass"))
 
 
 def _done(state: State) -> str:
@@ -262,7 +280,7 @@ def _done(state: State) -> str:
 
 
 def _as_in_browsers(uri: str) -> str:
-    """Return the URI with its scheme and host in lower case. A path in other letters is another one."""
+    """Lowercase the scheme and host of a URI, as browsers do. The path is case-sensitive."""
     scheme, _, rest = uri.partition("://")
     host, slash, path = rest.partition("/")
     return f"{scheme}://{host}".lower() + slash + path
@@ -274,12 +292,26 @@ def _allowed(uri: str, allowed: tuple[str, ...]) -> bool:
     if uri in allowed:
         return True
     try:
-        wanted = urlsplit(uri)
-        # The user information must match too: for a browser, the host of "http://evil\@localhost/" is "evil".
-        return wanted.hostname in _LOOPBACK and any(
-            (known.scheme, known.username, known.password, known.hostname, known.path, known.query)
-            == (wanted.scheme, wanted.username, wanted.password, wanted.hostname, wanted.path, wanted.query)
-            for known in map(urlsplit, allowed)
+        requested = urlsplit(uri)
+        # The userinfo must match too: for a browser, the host of "http://evil\@localhost/" is "evil".
+        return requested.hostname in _LOOPBACK and any(
+            (
+                candidate.scheme,
+                candidate.username,
+                candidate.password,
+                candidate.hostname,
+                candidate.path,
+                candidate.query,
+            )
+            == (
+                requested.scheme,
+                requested.username,
+                requested.password,
+                requested.hostname,
+                requested.path,
+                requested.query,
+            )
+            for candidate in map(urlsplit, allowed)
         )
     except ValueError:
         return False

@@ -1,4 +1,4 @@
-"""The web pages that users see after a login at an OpenID provider, if their browser returns to this server."""
+"""The HTML pages that users see when an OIDC provider redirects their browser to this server."""
 
 from __future__ import annotations
 
@@ -28,21 +28,23 @@ def done() -> Response:
     return _page("You are logged in", _CLOSE)
 
 
-def moved(address: str) -> Response:
-    """Send the browser to a page of this server."""
-    return Response(body=b"", content_type="text/html", headers={"Location": address}, status=303)
+def moved(location: str) -> Response:
+    """Redirect the browser to a page on this server."""
+    return Response(body=b"", content_type="text/html", headers={"Location": location}, status=303)
 
 
 def refused(reason: str) -> Response:
     return _page("You are not logged in", f"<p>{html.escape(reason)}</p>{_CLOSE}", status=400)
 
 
-def confirmation(state: State, text: str, secret: str) -> Response:
-    """Ask users whether they have begun the login. ``text``: the encrypted ``state``. ``secret``: shows that they have
-    confirmed it."""
+def confirmation(state: State, sealed_state: str, secret: str) -> Response:
+    """Return a page that asks the user to confirm that they started the login.
+
+    The form submits ``sealed_state``, the encrypted ``state``, and ``secret``, which proves the confirmation.
+    """
     fields = "".join(
         f'<input type="hidden" name="{name}" value="{html.escape(value)}">'
-        for name, value in (("state", text), ("confirmation", secret))
+        for name, value in (("state", sealed_state), ("confirmation", secret))
     )
     return _page(
         "Did you begin this login?",

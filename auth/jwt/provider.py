@@ -1,4 +1,4 @@
-"""A client for the endpoints of an OpenID provider."""
+"""A client for the endpoints of an OIDC provider."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
 
 
 class Refused(InvalidRequest):
-    """The provider has answered with an error. ``code``: an error code of RFC 6749 section 5.2."""
+    """The provider returned an error. ``code`` is an error code from RFC 6749 section 5.2."""
 
     def __init__(self, code: str, description: str) -> None:
         super().__init__(f"Vault login failed. The provider answered {code}: {description or 'no reason given'}")
@@ -42,76 +42,84 @@ class Provider:
             raise InvalidRequest(f"the provider has no {name}")
         return url
 
-    async def authorization_url(self, state: State, text: str, scopes: tuple[str, ...], max_age: int) -> str:
-        """Return the URL at which the user logs in. ``text``: the encrypted ``state``."""
+    async def authorization_url(self, state: State, sealed_state: str, scopes: tuple[str, ...], max_age: int) -> str:
+        """Return the URL at which the user logs in. ``sealed_state`` is the encrypted ``state``."""
         config = self._config
-        kinds = config.oidc_response_types or ("code",)
-        asked = {
-            "client_id": config.oidc_client_id, "nonce": state.nonce, "redirect_uri": state.redirect_uri,
-            "response_type": " ".join(kinds), "scope": " ".join(dict.fromkeys(("openid", *scopes))), "state": text,
-        }  # fmt: skip
-        if "code" in kinds:
+        response_types = config.oidc_response_types or ("code",)
+        query = {
+            "client_id": config.oidc_client_id,
+            "nonce": state.nonce,
+            "redirect_uri": state.redirect_uri,
+            "response_type": " ".join(response_types),
+            "scope": " ".join(dict.fromkeys(("openid", *scopes))),
+            "state": sealed_state,
+        }
+        if "code" in response_types:
             challenge = for_url(hashlib.sha256(state.verifier.encode()).digest())
-            asked |= {"code_challenge": challenge, "code_challenge_method": "S256"}
+            query |= {"code_challenge": challenge, "code_challenge_method": "S256"}
         if config.oidc_response_mode:
-            asked["response_mode"] = config.oidc_response_mode
+            query["response_mode"] = config.oidc_response_mode
         if max_age:
-            asked["max_age"] = str(max_age)
+            query["max_age"] = str(max_age)
         url = await self.endpoint("authorization_endpoint")
-        return f"{url}{'&' if '?' in url else '?'}{urlencode(asked)}"
+        return f"{url}{'&' if '?' in url else '?'}{urlencode(query)}"
 
     async def device_authorization(self, scopes: tuple[str, ...]) -> Mapping[str, Any]:
-        """Request a ``device_code``, ``user_code``, ``verification_uri`` and more (RFC 8628 section 3.2)."""
+        """Start a device authorization, and return the provider's response (RFC 8628 section 3.2)."""
         scope = " ".join(dict.fromkeys(("openid", *scopes)))
         return await self._post("device_authorization_endpoint", {"scope": scope})
 
     async def tokens(self, grant: Mapping[str, str]) -> Mapping[str, Any]:
-        """Request tokens from the token endpoint. Raises InvalidRequest."""
+        """Exchange a grant for tokens at the token endpoint. Raises InvalidRequest on failure."""
         return await self._post("token_endpoint", grant)
 
     async def claims(
         self, tokens: Mapping[str, Any], nonce: str, audiences: tuple[str, ...], max_age: int
     ) -> dict[str, Any]:
-        """Return the verified claims of the ID token, and further ones from the userinfo endpoint. Raises
-        InvalidRequest."""
-        text = tokens.get("id_token")
-        if not isinstance(text, str):
+        """Verify the ID token in ``tokens``, and return its claims merged with those from the userinfo endpoint.
+
+        Raises InvalidRequest if the ID token is missing or invalid.
+        """
+        id_token = tokens.get("id_token")
+        if not isinstance(id_token, str):
             raise claims.invalid("the provider gave no ID token")
-        found = dict(await self._keys.verify(text))
-        if found.get("iss") != self._keys.issuer:
+        payload = dict(await self._keys.verify(id_token))
+        if payload.get("iss") != self._keys.issuer:
             raise claims.invalid("invalid issuer (iss) claim")
-        claims.check_audience(found, (self._config.oidc_client_id,))
-        claims.check_party(found, self._config.oidc_client_id)
+        claims.check_audience(payload, (self._config.oidc_client_id,))
+        claims.check_party(payload, self._config.oidc_client_id)
         if audiences:
-            claims.check_audience(found, audiences)
-        if nonce and found.get("nonce") != nonce:
+            claims.check_audience(payload, audiences)
+        if nonce and payload.get("nonce") != nonce:
             raise claims.invalid("the ID token is of another login")
         now = self._clock.time()
-        claims.check_times(found, now, 0, 0, 0)
-        claims.check_login_time(found, now, max_age)
-        if isinstance(access := tokens.get("access_token"), str):
-            found |= await self._user_info(access, str(found.get("sub")), found)
-        return found
+        claims.check_times(payload, now, 0, 0, 0)
+        claims.check_login_time(payload, now, max_age)
+        if isinstance(access_token := tokens.get("access_token"), str):
+            payload |= await self._user_info(access_token, str(payload.get("sub")), payload)
+        return payload
 
-    async def _user_info(self, token: str, subject: str, known: Mapping[str, Any]) -> dict[str, Any]:
-        """Fetch the claims from the userinfo endpoint that the ID token does not have."""
+    async def _user_info(self, token: str, subject: str, id_claims: Mapping[str, Any]) -> dict[str, Any]:
+        """Fetch the claims from the userinfo endpoint that are not already in ``id_claims``."""
         url = (await self._keys.discovered()).get("userinfo_endpoint")
         if not isinstance(url, str):
             return {}
         try:
-            answer = await self._ask("GET", url, {"Authorization": f"Bearer {token}"})
-        except InvalidRequest as error:  # some refuse access tokens that are for another API
+            userinfo = await self._ask("GET", url, {"Authorization": f"Bearer {token}"})
+        except InvalidRequest as error:  # Some providers reject access tokens issued for another API.
             _log.warning("The userinfo endpoint of %s is not used: %.200r", self._keys.issuer, str(error))
             return {}
-        if answer.get("sub") != subject:
+        if userinfo.get("sub") != subject:
             raise claims.invalid("the provider describes another user")
-        return {name: value for name, value in answer.items() if name not in known}
+        return {name: value for name, value in userinfo.items() if name not in id_claims}
 
     async def _post(self, endpoint: str, fields: Mapping[str, str]) -> Mapping[str, Any]:
-        """Send a POST request with the configured client id and secret (RFC 6749 section 2.3.1), or with what the
-        product has instead."""
+        """POST a form to the named endpoint with client authentication, and return the JSON response.
+
+        Uses the client ID and secret (RFC 6749 section 2.3.1), or the provider handler's credentials.
+        """
         config, url = self._config, await self.endpoint(endpoint)
-        name, secret = (quote(each, safe="") for each in (config.oidc_client_id, config.oidc_client_secret))
+        name, secret = (quote(value, safe="") for value in (config.oidc_client_id, config.oidc_client_secret))
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
         methods = (await self._keys.discovered()).get("token_endpoint_auth_methods_supported") or [
             "client_secret_basic"
@@ -130,6 +138,7 @@ class Provider:
     async def _ask(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
     ) -> Mapping[str, Any]:
+        """Send a request and return its JSON object. Raises ProviderError for an error response."""
         try:
             response = await self._keys.client.request(
                 method, url, headers={**headers, "Accept": "application/json"}, body=body
@@ -138,8 +147,10 @@ class Provider:
             raise ServiceFailed(
                 f"Vault login failed. The provider cannot be reached: {error}", temporary=True
             ) from None
-        answer = object_in(response.body)
-        if answer is None or response.status != 200:
-            told = answer or {}
-            raise Refused(str(told.get("error", f"status {response.status}")), str(told.get("error_description", "")))
-        return answer
+        data = object_in(response.body)
+        if data is None or response.status != 200:
+            details = data or {}
+            raise Refused(
+                str(details.get("error", f"status {response.status}")), str(details.get("error_description", ""))
+            )
+        return data

@@ -1,4 +1,4 @@
-"""Roles: which JSON web tokens may log in, and the settings of the tokens issued for them. ``role/NAME``."""
+"""Roles (``role/NAME``), which define the JWTs that may log in, and the settings of the tokens issued for them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _TOKENS = ("access_token", "refresh_token", "id_token")
 
 @dataclass(frozen=True, slots=True)
 class Role(StoredRole):
-    """A role as stored."""
+    """A stored role."""
 
     never_empty = ("role_type",)
     role_type: Annotated[
@@ -71,13 +71,13 @@ class Role(StoredRole):
     ] = False
 
     def wire(self) -> dict[str, Any]:
-        shown = StoredRole.wire(self)
+        data = StoredRole.wire(self)
         if not self.poll_interval:
-            del shown["poll_interval"]
-        return shown
+            del data["poll_interval"]
+        return data
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong, or if settings contradict each other."""
+        """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if self.role_type not in _TYPES:
             raise InvalidRequest(f"invalid 'role_type': {self.role_type[:64]}")
         if self.bound_claims_type not in ("string", "glob"):
@@ -86,8 +86,8 @@ class Role(StoredRole):
             raise InvalidRequest("a user claim must be defined on the role")
         if self.callback_mode not in _MODES:
             raise InvalidRequest(f"invalid 'callback_mode': {self.callback_mode[:64]}")
-        if strange := [each for each in self.oauth2_metadata if each not in _TOKENS]:
-            raise InvalidRequest(f"invalid 'oauth2_metadata': {strange[0][:64]}")
+        if unsupported := [item for item in self.oauth2_metadata if item not in _TOKENS]:
+            raise InvalidRequest(f"invalid 'oauth2_metadata': {unsupported[0][:64]}")
         if self.role_type == "oidc" and self.callback_mode != "device" and not self.allowed_redirect_uris:
             raise InvalidRequest("'allowed_redirect_uris' must be set if 'role_type' is 'oidc' or unspecified.")
         if self.role_type == "jwt" and not (
@@ -96,9 +96,9 @@ class Role(StoredRole):
             raise InvalidRequest("must have at least one bound constraint when creating/updating a role")
         if self.bound_claims_type == "glob":
             for value in self.bound_claims.values():
-                for each in value if isinstance(value, list) else [value]:
-                    if not isinstance(each, str):
-                        raise InvalidRequest(f"claim is not a string: {str(each)[:64]}")
+                for item in value if isinstance(value, list) else [value]:
+                    if not isinstance(item, str):
+                        raise InvalidRequest(f"claim is not a string: {str(item)[:64]}")
         names = list(self.claim_mappings.values())
         for name in names:
             if name == "role":
@@ -117,11 +117,11 @@ class RoleParams(
 
 
 class Roles(StoredRoles[Role], Configured):
-    """The routes of roles."""
+    """Role endpoints."""
 
     stored = Role
 
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
-        """Create or change a role. A change affects only the settings in the request."""
+        """Create or update a role. Settings that are omitted keep their values."""
         await self.change(req, p)

@@ -1,7 +1,7 @@
-"""The ``state`` parameter of OpenID Connect: it contains the encrypted state of a login.
+"""The OIDC ``state`` parameter, which carries the encrypted state of a login.
 
-The server does not store this state, so unfinished logins cannot fill the store, and any node of the cluster can finish
-a login. Only a used ``state`` is recorded until it expires, so that it cannot be used again.
+The server does not store this state, so unfinished logins cannot fill the storage, and any node of the cluster can
+complete a login. A ``state`` is recorded only once used, until it expires, to prevent replay.
 """
 
 from __future__ import annotations
@@ -20,19 +20,22 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.stored_record import from_stored, to_stored
 
-LIFETIME = 600  # seconds
+LIFETIME = 600
 _NONCE = 12
 _KEY = "state-key"
 _USED = "used/"
-_SWEEP = 20  # maximum number of expired entries to remove with each new one
+_SWEEP = 20  # Maximum number of expired entries that are removed with each new one.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class State:
-    """The state of a login. ``page``: the web page that finishes it, if the provider sends the browser elsewhere first.
-    ``nonce``: expected in the ID token. ``verifier``: PKCE code verifier (RFC 7636).
-    ``client_nonce``: secret of the client that began the login. ``device``: device code (RFC 8628). ``ends``: expiry
-    time, in seconds since the epoch."""
+    """The state of an OIDC login.
+
+    ``page`` is the UI page that completes the login, if the provider first sends the browser elsewhere. ``nonce`` is
+    expected in the ID token, and ``verifier`` is the PKCE code verifier (RFC 7636). ``client_nonce`` is the secret of
+    the client that started the login, and ``device`` is the device code (RFC 8628). ``ends`` is the expiry as a Unix
+    time.
+    """
 
     role: str
     ends: int
@@ -52,9 +55,10 @@ async def prepare(storage: View) -> None:
 
 
 async def seal(storage: View, state: State) -> str:
+    """Encrypt a state with the mount's key, and encode it for use in a URL."""
     nonce = os.urandom(_NONCE)
-    text = nonce + (await _cipher(storage)).encrypt(nonce, to_stored(state), None)
-    return for_url(text)
+    ciphertext = nonce + (await _cipher(storage)).encrypt(nonce, to_stored(state), None)
+    return for_url(ciphertext)
 
 
 async def open_(storage: View, text: str, now: float) -> State:
@@ -75,16 +79,19 @@ async def use(storage: View, state: State, now: float) -> None:
     await sweep(storage, _USED, now)
 
 
-async def sweep(storage: View, folder: str, now: float) -> None:
-    """Delete expired entries of a folder. Their names begin with the expiry time of the state."""
-    limit = f"{int(now):012x}"
-    for name in await storage.list(folder, limit=_SWEEP):
-        if name[:12] <= limit:
-            storage.delete(folder + name)
+async def sweep(storage: View, prefix: str, now: float) -> None:
+    """Delete one batch of expired entries under ``prefix``. Their names begin with the expiry time of the state."""
+    cutoff = f"{int(now):012x}"
+    for name in await storage.list(prefix, limit=_SWEEP):
+        if name[:12] <= cutoff:
+            storage.delete(prefix + name)
 
 
 def _entry(state: State) -> str:
-    """Return the key of a used state. It depends on the contents, since several texts decode to the same state."""
+    """Return the storage key that marks a state as used.
+
+    It is derived from the contents, since several encodings decode to the same state.
+    """
     return f"{_USED}{state.ends:012x}.{hashlib.sha256(to_stored(state)).hexdigest()}"
 
 

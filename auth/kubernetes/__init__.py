@@ -1,7 +1,7 @@
-"""The ``kubernetes`` auth method: pods log in with the token of their service account.
+"""The ``kubernetes`` auth method: pods log in with their service account token.
 
-``tokens`` parses the token. ``api`` asks the cluster's API server whether it is valid. ``config`` stores how to reach
-the API server, and ``roles`` which service accounts may log in. ``login`` contains the login route.
+``tokens`` parses the token, and ``api`` validates it with the cluster's TokenReview API. ``config`` stores the
+connection to the API server, ``roles`` defines which service accounts may log in, and ``login`` has the login endpoint.
 """
 
 from .login import Kubernetes

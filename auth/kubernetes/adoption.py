@@ -1,4 +1,4 @@
-"""Takes over the configuration and the roles of Vault and OpenBao."""
+"""Migrates the configuration and roles of the ``kubernetes`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Asks the API server about tokens, namespaces and service accounts."""
+"""Queries the Kubernetes API server about tokens, namespaces and service accounts."""
 
 from __future__ import annotations
 
@@ -16,19 +16,20 @@ _SERVICE = "the API server of Kubernetes"
 
 
 class Reviewer(ApiServer):
+    """An API server client for logins. Its methods raise ServiceUnreachable if the API server is unavailable."""
+
     def __init__(self, config: Config, clock: Clock, *, server_credentials: bool) -> None:
-        """``server_credentials``: see ``Context``."""
+        """Create the client. See ``Context`` for ``server_credentials``."""
         super().__init__(config, config.token_reviewer_jwt, clock, server_credentials=server_credentials)
 
     async def review(self, token: str, account: ServiceAccount, audience: str) -> None:
-        """Raise LoginRefused unless the API server confirms that the token is valid and belongs to ``account``. All
-        methods raise ServiceUnreachable if it does not answer."""
+        """Raise LoginRefused unless a TokenReview confirms that the token is valid and belongs to ``account``."""
         spec: dict[str, Any] = {"token": token}
         if audiences := [audience] if audience else list(account.audiences):
             spec["audiences"] = audiences
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec}
-        answer = await self._ask("POST", "/apis/authentication.k8s.io/v1/tokenreviews", token, body)
-        status = answer.get("status")
+        response = await self._ask("POST", "/apis/authentication.k8s.io/v1/tokenreviews", token, body)
+        status = response.get("status")
         if not isinstance(status, dict) or status.get("authenticated") is not True:
             reason = status.get("error") if isinstance(status, dict) else ""
             raise LoginRefused(f"the API server does not accept the token: {reason or 'no reason given'}")
@@ -41,25 +42,30 @@ class Reviewer(ApiServer):
             raise LoginRefused(f"the API server does not know the audience {audience!r}")
 
     async def labels(self, namespace: str, token: str) -> Mapping[str, str]:
-        """Return the labels of a namespace. Raises LoginRefused."""
+        """Fetch the labels of a namespace. Raises LoginRefused if the request is rejected."""
         return await self._metadata("labels", token, namespace)
 
     async def annotations(self, account: ServiceAccount, token: str) -> Mapping[str, str]:
-        """Return the annotations of a service account. Raises LoginRefused."""
+        """Fetch the annotations of a service account. Raises LoginRefused if the request is rejected."""
         return await self._metadata("annotations", token, account.namespace, "serviceaccounts", account.name)
 
     async def _metadata(self, kind: str, token: str, *names: str) -> Mapping[str, str]:
+        """Fetch the ``labels`` or ``annotations`` of the object at the path ``names`` under ``/api/v1/namespaces``."""
         try:
             path = path_of("/api/v1/namespaces", *names)
         except ApiError as error:
             raise LoginRefused(str(error)) from None
         metadata = (await self._ask("GET", path, token)).get("metadata")
-        found = metadata.get(kind) if isinstance(metadata, dict) else None
-        return found if isinstance(found, dict) else {}
+        values = metadata.get(kind) if isinstance(metadata, dict) else None
+        return values if isinstance(values, dict) else {}
 
     async def _ask(
         self, method: str, path: str, client_token: str, body: Mapping[str, Any] | None = None
     ) -> Mapping[str, Any]:
+        """Call the API server, authenticating with ``client_token`` if there is no reviewer token.
+
+        Raises ServiceUnreachable for temporary failures, and LoginRefused for other errors.
+        """
         try:
             return await self.ask(method, path, body, other_token=client_token)
         except ApiError as error:

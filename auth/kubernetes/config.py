@@ -19,7 +19,7 @@ _ANY_ISSUER = "the issuer of tokens is not checked: issuer needs disable_iss_val
 
 @dataclass(frozen=True, slots=True)
 class Config(Cluster):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     token_reviewer_jwt: Annotated[
         str,
@@ -43,7 +43,7 @@ class Config(Cluster):
         return Settings.wire(self) | {"token_reviewer_jwt_set": bool(self.token_reviewer_jwt)}
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is missing or wrong."""
+        """Raise InvalidRequest if a setting is missing or invalid."""
         if not self.kubernetes_host:
             raise InvalidRequest("no host provided")
         try:
@@ -58,13 +58,13 @@ class ConfigParams(Params, fields_of=Config):
 
 
 class Configured(ShownConfig[Config]):
-    """The routes of the configuration."""
+    """Configuration endpoints."""
 
     record = Config
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the connection to the API server. Settings that are missing get their defaults."""
+        """Configure the connection to the API server. Settings that are omitted are reset to their defaults."""
         config = Config.given(p)
         if not (config.kubernetes_ca_cert or config.disable_local_ca_jwt or await pod_file("ca.crt")):
             raise InvalidRequest(f"kubernetes_ca_cert must be given outside a pod: there is no {FOLDER}/ca.crt")

@@ -1,4 +1,4 @@
-"""Logins with the token of a service account."""
+"""Login with a service account token."""
 
 from __future__ import annotations
 
@@ -83,6 +83,7 @@ class Kubernetes(Roles):
             await self._server.close()
 
     async def _check_namespace(self, server: Reviewer, role: Role, account: ServiceAccount, token: str) -> None:
+        """Raise LoginRefused unless the role allows the account's namespace, by name or by label selector."""
         if allows_namespace(role, account.namespace):
             return
         text = role.bound_service_account_namespace_selector
@@ -90,7 +91,7 @@ class Kubernetes(Roles):
             raise LoginRefused(f"the role does not allow the namespace {account.namespace!r}")
 
     async def _reached(self, config: Config) -> Reviewer:
-        """Return the API server. Its connections are reused until the configuration changes."""
+        """Return the API server client, which is cached until the configuration changes."""
         if self._server is None or self._server.cluster != config:
             old, self._server = (
                 self._server,

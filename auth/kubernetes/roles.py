@@ -1,4 +1,4 @@
-"""Roles: which service accounts may log in, and the settings of their tokens. ``role/NAME``."""
+"""Roles (``role/NAME``), which define the service accounts that may log in, and their token settings."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _ANY_AUDIENCE = (
 
 @dataclass(frozen=True, slots=True)
 class Role(StoredRole):
-    """A role as stored."""
+    """A stored role."""
 
     never_empty = ("alias_name_source",)
     bound_service_account_names: Annotated[
@@ -44,13 +44,13 @@ class Role(StoredRole):
     ] = "serviceaccount_uid"
 
     def wire(self) -> dict[str, Any]:
-        shown = StoredRole.wire(self)
+        data = StoredRole.wire(self)
         if not self.audience:
-            del shown["audience"]
-        return shown
+            del data["audience"]
+        return data
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong, or if settings contradict each other."""
+        """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if not self.bound_service_account_names:
             raise InvalidRequest('"bound_service_account_names" can not be empty')
         if not (self.bound_service_account_namespaces or self.bound_service_account_namespace_selector):
@@ -74,13 +74,13 @@ class RoleParams(
 
 
 class Roles(StoredRoles[Role], Configured):
-    """The routes of roles."""
+    """Role endpoints."""
 
     stored = Role
 
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or change a role. A change affects only the settings in the request."""
+        """Create or update a role. Settings that are omitted keep their values."""
         role = await self.change(req, p)
         return None if role.audience else Response(warnings=[_ANY_AUDIENCE])
 
@@ -91,11 +91,11 @@ def allows_namespace(role: Role, namespace: str) -> bool:
 
 
 def selector(text: str) -> Mapping[str, Any]:
-    """Parse a label selector in JSON or YAML. Raises InvalidRequest."""
+    """Parse a label selector in JSON or YAML. Raises InvalidRequest if it is malformed or empty."""
     try:
-        found = parse_selector(text)
+        parsed = parse_selector(text)
     except ValueError:
-        found = {}
-    if not found:
+        parsed = {}
+    if not parsed:
         raise InvalidRequest('invalid "bound_service_account_namespace_selector" configured')
-    return found
+    return parsed

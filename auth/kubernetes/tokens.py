@@ -1,4 +1,4 @@
-"""Service account tokens: JSON web tokens signed by the API server."""
+"""Parses service account tokens, which are JWTs signed by the API server."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from ...framework.trust import public_keys
 from ...framework.web_tokens import WebToken
 from .config import Config
 
-_LEEWAY = 60.0  # seconds by which clocks may differ
-_LONGEST_NAME = 253  # characters, in Kubernetes
+_LEEWAY = 60.0
+_LONGEST_NAME = 253  # Kubernetes' limit, in characters.
 _ALGORITHMS = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512"]
 _parsed_keys = lru_cache(100)(public_keys)
-_OLD = "kubernetes.io/serviceaccount/"  # prefix of the claims in tokens from a Secret, which do not expire
+_OLD = "kubernetes.io/serviceaccount/"  # Used by legacy Secret-based tokens, which do not expire.
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceAccount:
-    """The service account of a token. ``secret``: the Secret that contains the token, if there is one."""
+    """The service account of a token. ``secret`` names the Secret that contains the token, if any."""
 
     namespace: str
     name: str
@@ -31,7 +31,7 @@ class ServiceAccount:
 
 
 def parse(token: str, config: Config, audience: str, now: float) -> ServiceAccount:
-    """Parse a token, and do all checks that do not need the API server. Raises LoginRefused."""
+    """Parse a token and run all checks that do not need the API server. Raises LoginRefused if one fails."""
     claims = _claims(token, config)
     for name in ("exp", "nbf"):
         if not isinstance(claims.get(name, 0), int | float):
@@ -48,16 +48,16 @@ def parse(token: str, config: Config, audience: str, now: float) -> ServiceAccou
         raise LoginRefused("the claim aud is not a list")
     if audience and audience not in audiences:
         raise LoginRefused(f"the token is for another audience than {audience!r}")
-    return _account(claims, [str(each) for each in audiences])
+    return _account(claims, [str(value) for value in audiences])
 
 
 def _claims(token: str, config: Config) -> Mapping[str, Any]:
-    """Return the claims. The signature is verified if the configuration has keys. Raises LoginRefused."""
+    """Return a token's claims, verifying its signature if ``pem_keys`` is set. Raises LoginRefused on failure."""
     try:
         parsed = WebToken.parse(token)
     except ValueError as error:
         raise LoginRefused(f"this is not a token of the cluster: {error}") from None
-    if config.pem_keys:  # otherwise only the API server verifies the signature
+    if config.pem_keys:  # Otherwise only the API server verifies the signature.
         keys = (key for pem in config.pem_keys for key in _parsed_keys(pem))
         if not any(parsed.jws.is_signed_with(key, _ALGORITHMS) for key in keys):
             raise LoginRefused("no key in pem_keys has signed it")
@@ -65,16 +65,19 @@ def _claims(token: str, config: Config) -> Mapping[str, Any]:
 
 
 def _account(claims: Mapping[str, Any], audiences: Sequence[str]) -> ServiceAccount:
+    """Return the service account named in the claims of a bound or legacy token. Raises LoginRefused if there is
+    none.
+    """
     bound = claims.get("kubernetes.io")
     if isinstance(bound, dict) and isinstance(account := bound.get("serviceaccount"), dict):
-        found = bound.get("namespace"), account.get("name"), account.get("uid")
+        names = bound.get("namespace"), account.get("name"), account.get("uid")
         secret = ""
     else:
-        found = tuple(claims.get(_OLD + each) for each in ("namespace", "service-account.name", "service-account.uid"))  # type: ignore[assignment]
+        names = tuple(claims.get(_OLD + key) for key in ("namespace", "service-account.name", "service-account.uid"))  # type: ignore[assignment]
         secret = str(claims.get(_OLD + "secret.name", ""))
-    namespace, name, uid = found
+    namespace, name, uid = names
     if not (isinstance(namespace, str) and isinstance(name, str) and isinstance(uid, str) and namespace and name):
         raise LoginRefused("the token does not name a service account")
-    if max(len(namespace), len(name)) > _LONGEST_NAME:  # the reason of a refusal repeats them in the log
+    if max(len(namespace), len(name)) > _LONGEST_NAME:  # The names are logged when a login is denied.
         raise LoginRefused("the token names a service account that cannot exist")
     return ServiceAccount(namespace, name, uid, audiences, secret)

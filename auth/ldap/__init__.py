@@ -1,8 +1,8 @@
 """The ``ldap`` auth method: users log in with their password from an LDAP directory, such as Active Directory.
 
-``config`` stores how to reach the directory and how to find users and groups in it. ``members`` stores the policies of
-users and groups. ``directory`` is the LDAP client. ``login`` contains the login route. ``rotation`` replaces the
-password of the server's own account in the directory.
+``config`` stores the connection settings and the user and group searches. ``members`` maps users and groups to
+policies. ``directory`` is the LDAP client, ``login`` has the login endpoint, and ``rotation`` rotates the password of
+the bind account.
 """
 
 from .rotation import LdapLogins

@@ -1,4 +1,4 @@
-"""Takes over the configuration, users and groups of Vault and OpenBao."""
+"""Migrates the configuration, users and groups of the ``ldap`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
         renamed=_RENAMED,
         durations=("rotation_period", "rotation_window"),
         can_be_empty=("groupfilter",),
-        # Versions without this setting distinguished upper and lower case.
+        # Versions without this setting were case-sensitive.
         convert=lambda config: {"case_sensitive_names": config.get("CaseSensitiveNames") is not False},
     )  # fmt: skip
 

@@ -1,4 +1,4 @@
-"""The configuration: how to reach the directory, and how to find users and groups in it. ``config``."""
+"""The LDAP connection settings and the user and group searches (``config``)."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ _GROUP_FILTER = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{
 _VARIABLE = re.compile(r"\{\{-? *\.(\w+) *-?\}\}")
 _DEREFERENCING = ("never", "finding", "searching", "always")
 _SCHEMAS = ("openldap", "ad")
-_REPLICATION_SECONDS = 86400.0  # how long some servers of a directory may know only the previous password
+_REPLICATION_SECONDS = 86400.0  # How long a replica may still accept only the previous password.
 DUE = "bindpass"
 
 
 @dataclass(frozen=True, slots=True)
 class Config(StoredRole, DirectorySettings):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     never_empty = ("userattr", "userfilter", "groupattr")
     url: shared.Url = shared.LOCAL
@@ -86,10 +86,10 @@ class Config(StoredRole, DirectorySettings):
     rotation_schedule: Expression = ""
     rotation_window: Window = 0
     disable_automated_rotation: Annotated[bool, Field("Pause the changes of bindpass.")] = False
-    due: float = 0.0  # when bindpass changes next, in seconds since the epoch; 0: never
-    next_bindpass: str = field(default="", repr=False)  # during a change, and after an interrupted one
+    due: float = 0.0  # Unix time of the next bindpass rotation, or 0 if none is scheduled.
+    next_bindpass: str = field(default="", repr=False)  # Set during a rotation, and after an interrupted one.
     previous_bindpass: str = field(default="", repr=False)
-    rotated: float = 0.0  # when the server has replaced previous_bindpass
+    rotated: float = 0.0  # When previous_bindpass was replaced.
 
     @property
     def schedule(self) -> Schedule:
@@ -97,11 +97,13 @@ class Config(StoredRole, DirectorySettings):
 
     @property
     def for_rotation(self) -> Config:
-        """The configuration for the server where bindpass is changed."""
+        """The configuration for connecting to the server on which ``bindpass`` is rotated."""
         return replace(self, url=self.rotation_url or self.url, next_bindpass="")
 
     def scheduled(self, old: Config, now: float) -> Config:
-        """The configuration, which replaces ``old``, with the time when bindpass changes next."""
+        """Return this configuration with its next rotation time, keeping that of ``old`` if the schedule is
+        unchanged.
+        """
         if self.disable_automated_rotation or not (self.rotation_period or self.rotation_schedule):
             return replace(self, due=0.0)
         if old.due and self.schedule == old.schedule:
@@ -109,7 +111,9 @@ class Config(StoredRole, DirectorySettings):
         return replace(self, due=self.schedule.following(now))
 
     def at(self, now: float) -> Config:
-        """The configuration without ``previous_bindpass``, once all servers must know the new password."""
+        """Return the configuration in effect at ``now``: ``previous_bindpass`` is dropped once replication must be
+        over.
+        """
         if self.previous_bindpass and now >= self.rotated + _REPLICATION_SECONDS:
             return replace(self, previous_bindpass="")
         return self
@@ -123,9 +127,10 @@ class Config(StoredRole, DirectorySettings):
         return self.userfilter or USER_FILTER
 
     def wire(self) -> dict[str, Any]:
-        shown = StoredRole.wire(self)
-        del shown["client_tls_cert"]
-        return shown | {"userattr": self.userattr.lower()}  # as Vault; else Terraform would change it at each run
+        data = StoredRole.wire(self)
+        del data["client_tls_cert"]
+        # Lowercase as in Vault; otherwise Terraform shows a permanent diff.
+        return data | {"userattr": self.userattr.lower()}
 
     def stored_name(self, name: str) -> str:
         """Return the name under which ``users/`` or ``groups/`` stores a user or group."""
@@ -137,7 +142,7 @@ class Config(StoredRole, DirectorySettings):
         return ["userfilter does not contain {{.UserAttr}}: different users could get the same entity alias"]
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong."""
+        """Raise InvalidRequest if a setting is invalid."""
         self.check_directory()
         check_filter("userfilter", self.search_filter, ("UserAttr", "Username"))
         if self.groupfilter:
@@ -153,7 +158,7 @@ class ConfigParams(TokenParams, fields_of=Config):
 
 def filled(template: str, values: Mapping[str, str]) -> str:
     """Replace the variables in a filter by ``values``, which must already be escaped."""
-    return _VARIABLE.sub(lambda found: values[found[1]], template)
+    return _VARIABLE.sub(lambda match: values[match[1]], template)
 
 
 def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
@@ -176,12 +181,12 @@ def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
 
 
 class Configured(StoredConfig[Config]):
-    """The routes of the configuration."""
+    """Configuration endpoints."""
 
     record = Config
 
     def keep(self, storage: View, old: Config, new: Config) -> None:
-        """Store the configuration, and schedule the next change of bindpass."""
+        """Store the configuration, and reschedule the rotation of ``bindpass`` if its time has changed."""
         if new.due != old.due:
             if old.due:
                 self.system.unschedule(storage, old.due, DUE)
@@ -191,16 +196,17 @@ class Configured(StoredConfig[Config]):
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> Response:
-        """Show the settings for the directory, without passwords and keys."""
+        """Read the LDAP configuration, without passwords and private keys."""
         config = await self.config(req.storage) or Config()
         return Response(data=config.wire(), warnings=config.warnings())
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the directory. A change affects only the settings in the request."""
+        """Configure the LDAP connection and searches. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
         schedule = given_schedule({name: getattr(p, name) for name in p.given & ScheduleParams.specs.keys()})
-        config = await asyncio.to_thread(replace(old, **schedule).changed, p, req.data)  # reads certificates from files
+        # Runs in a thread because validation reads certificate files.
+        config = await asyncio.to_thread(replace(old, **schedule).changed, p, req.data)
         warnings = config.warnings()
         if old.bindpass and not config.has_only_recipients_of(old):
             warnings += still_sent(p, "url or rotation_url", "bindpass")

@@ -24,15 +24,15 @@ _DEREFERENCING = {
     "always": ldap3.DEREF_ALWAYS,
 }  # fmt: skip
 _ESCAPED = re.compile(r"((?:\\[0-9a-fA-F]{2})+)|\\(.)")
-_NOT_IN_UPN = re.compile(r'["\[\]:;|=+*?<>/\\,@]')  # Active Directory does not allow these characters in account names
+_NOT_IN_UPN = re.compile(r'["\[\]:;|=+*?<>/\\,@]')  # Active Directory does not allow these characters in account names.
 
 
 class NotChanged(DirectoryError):
-    """The directory refuses a new password."""
+    """The directory rejected a new password."""
 
 
 class Refused(Exception):
-    """The directory does not accept the name and the password. ``known``: whether the user exists."""
+    """The directory rejected the username and password. ``known`` indicates whether the user exists."""
 
     def __init__(self, *, known: bool) -> None:
         super().__init__("refused")
@@ -41,7 +41,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user who has logged in. ``alias``: the name for the entity alias."""
+    """An authenticated user. ``alias`` is the name of the entity alias."""
 
     alias: str
     groups: Sequence[str]
@@ -57,7 +57,10 @@ class Directory(DirectoryConnection):
         self.page_size = max(config.max_page_size, 0)
 
     def log_in(self, username: str, password: str) -> User:
-        """Check the password of a user, and find the user's groups. Raises Refused."""
+        """Authenticate a user and look up their groups, trying the next server if one is busy.
+
+        Raises CredentialsRejected if the username or password is wrong.
+        """
         while True:
             try:
                 return self._log_in(username, password)
@@ -71,7 +74,7 @@ class Directory(DirectoryConnection):
             if self._searches:
                 dn, alias = self._find(username)
                 if not dn:
-                    # Without this bind, the response time would show whether a user exists.
+                    # Keeps the response time from revealing whether the user exists.
                     self.bind(f"{self._config.userattr}={escape_rdn(username)},{self._config.userdn}", password)
                     raise Refused(known=False)
                 name = dn
@@ -89,22 +92,26 @@ class Directory(DirectoryConnection):
             return User(alias, self._groups(username, dn))
 
     def replace_password(self, new: str) -> None:
-        """Replace the password of ``binddn``, the server's own account."""
+        """Change the password of the bind account, ``binddn``. Raises PasswordChangeRejected if the directory rejects
+        it.
+        """
         with self.connected():
             self._bind_own()
             config, extend = self._config, self.connection.extend
             if config.schema == "ad":
-                change = extend.microsoft.modify_password  # without the old password, an administrator's reset
-                done = change(config.binddn, new, config.bindpass) or change(config.binddn, new)
+                change = extend.microsoft.modify_password  # Without the old password, this is an administrative reset.
+                changed = change(config.binddn, new, config.bindpass) or change(config.binddn, new)
             else:
-                done = extend.standard.modify_password(config.binddn, config.bindpass, new)
-            if not done:
-                kind = DirectoryError if self.connection.result["result"] in NO_VERDICT else NotChanged
-                raise kind(f"the password was not changed: {self.result}")
+                changed = extend.standard.modify_password(config.binddn, config.bindpass, new)
+            if not changed:
+                error_type = DirectoryError if self.connection.result["result"] in NO_VERDICT else NotChanged
+                raise error_type(f"the password was not changed: {self.result}")
 
     def repeat_change(self, new: str) -> bool:
-        """Like ``replace_password``, after a change to the same password that had no answer. The directory may still be
-        busy with it, and finish it later. Returns False if it refuses the password."""
+        """Retry a change to the password ``new`` that got no response. Return False if the directory rejects it.
+
+        The directory may still be processing the first attempt, and could complete it later.
+        """
         try:
             self.replace_password(new)
         except NotChanged:
@@ -118,9 +125,11 @@ class Directory(DirectoryConnection):
 
     @property
     def _searches(self) -> bool:
+        """Whether users are located by a search before binding, rather than bound directly."""
         return bool(self._config.discoverdn or (self._config.binddn and self._config.bindpass))
 
     def _bind_own(self) -> None:
+        """Bind as ``binddn``, trying the current, pending and previous passwords."""
         config = self._config
         self.bind_with_any(config.binddn, (config.bindpass, config.next_bindpass, config.previous_bindpass))
 
@@ -136,7 +145,10 @@ class Directory(DirectoryConnection):
             self._bind_own()
 
     def _direct_name(self, username: str) -> str:
-        """Return the name for the bind of a user, if the server does not search for users. Raises Refused."""
+        """Return the DN or UPN with which a user binds when there is no user search.
+
+        Raises CredentialsRejected if the username is not valid in a UPN.
+        """
         config = self._config
         if not config.upndomain:
             return f"{config.userattr}={escape_rdn(username)},{config.userdn}"
@@ -145,22 +157,24 @@ class Directory(DirectoryConnection):
         return f"{username}@{config.upndomain}"
 
     def _find(self, username: str) -> tuple[str, str]:
-        """Search for a user, and return the DN and the alias. Both are empty unless exactly one entry is found. The
-        alias is also empty if the entry has several names: one of them could be the alias of another user."""
+        """Search for a user and return the DN and the alias. Both are empty unless exactly one entry matches.
+
+        The alias is also empty if ``userattr`` has several values, since one of them could be another user's alias.
+        """
         config = self._config
         if config.binddn and config.bindpass:
             self._bind_own()
         else:
             self._bind_anonymously()
-        found = self.search(config.userdn, self._filter(config.search_filter, username), [config.userattr])
-        if len(found) != 1:
+        entries = self.search(config.userdn, self._filter(config.search_filter, username), [config.userattr])
+        if len(entries) != 1:
             return "", ""
-        dn, attributes = found[0]
+        dn, attributes = entries[0]
         names = attributes.get(config.userattr.lower()) or [dn.encode()]
         return dn, names[0].decode("utf-8", "replace") if len(names) == 1 else ""
 
     def _filter(self, template: str, username: str) -> str:
-        """Return the filter that finds a user by each of the names that are allowed for logins."""
+        """Return the search filter that matches a user by any of the attributes allowed for logins."""
         config, names = self._config, {self._config.userattr: username}
         if config.upndomain:
             names = {"userPrincipalName": f"{username}@{config.upndomain}"}
@@ -173,24 +187,27 @@ class Directory(DirectoryConnection):
         return filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
 
     def _entry(self, username: str, name: str) -> tuple[str, str]:
-        """Return the DN and the alias of the user who has bound as ``name``. Both are spelled as in the directory: it
-        also accepts other spellings of a name, and these must not create another entity."""
+        """Return the DN and the alias of the user who has bound as ``name``, as the directory spells them.
+
+        The directory accepts other spellings of a name too, and these must not create separate entities.
+        """
         config = self._config
         if not config.upndomain:
-            with suppress(DirectoryError):  # users may not be allowed to read their own entry
+            with suppress(DirectoryError):  # Users may not be allowed to read their own entry.
                 for dn, _ in self.search(name, ANY, [], ldap3.BASE):
                     return dn, dn
             return name, config.stored_name(name)
         if not config.userdn:
             return "", config.stored_name(name)
-        found = self.search(config.userdn, self._filter(USER_FILTER, username), ["userPrincipalName"])
-        if len(found) != 1:
-            raise DirectoryError(f"{len(found)} entries below userdn have the userPrincipalName {name!r}")
-        dn, attributes = found[0]
+        entries = self.search(config.userdn, self._filter(USER_FILTER, username), ["userPrincipalName"])
+        if len(entries) != 1:
+            raise DirectoryError(f"{len(entries)} entries below userdn have the userPrincipalName {name!r}")
+        dn, attributes = entries[0]
         names = attributes.get("userprincipalname") or [dn.encode()]
         return dn, names[0].decode("utf-8", "replace")
 
     def _groups(self, username: str, dn: str) -> Sequence[str]:
+        """Return the names of a user's groups, from ``tokenGroups`` or from the group search."""
         config = self._config
         if config.use_token_groups:
             return self._token_groups(dn) if dn else []
@@ -199,14 +216,18 @@ class Directory(DirectoryConnection):
         values = {"Username": escape_filter_chars(username), "UserDN": escape_filter_chars(dn)}
         attribute, names = config.groupattr.lower(), []
         for group, attributes in self.search(config.groupdn, filled(config.groupfilter, values), [attribute]):
-            found = [value.decode("utf-8", "replace") for value in attributes.get(attribute, ())]
-            names += found if found and attribute == "cn" else [_common_name(each) for each in found or [group]]
+            group_values = [value.decode("utf-8", "replace") for value in attributes.get(attribute, ())]
+            names += (
+                group_values
+                if group_values and attribute == "cn"
+                else [_common_name(value) for value in group_values or [group]]
+            )
         return names
 
     def _token_groups(self, dn: str) -> Sequence[str]:
         """Return all groups of a user in Active Directory, from the security identifiers in ``tokenGroups``."""
-        found = self.search(dn, ANY, ["tokenGroups"], ldap3.BASE)
-        sids = [sid for _, attributes in found for sid in attributes.get("tokengroups", ())]
+        entries = self.search(dn, ANY, ["tokenGroups"], ldap3.BASE)
+        sids = [sid for _, attributes in entries for sid in attributes.get("tokengroups", ())]
         if not sids:
             return []
         base = self._config.groupdn or _domain(dn)
@@ -226,7 +247,7 @@ def _common_name(text: str) -> str:
 def _unescaped(value: str) -> str:
     """Remove the escapes from a value in a DN (RFC 4514 section 2.4)."""
     return _ESCAPED.sub(
-        lambda found: found[2] or bytes.fromhex(found[1].replace("\\", "")).decode("utf-8", "replace"), value
+        lambda match: match[2] or bytes.fromhex(match[1].replace("\\", "")).decode("utf-8", "replace"), value
     )
 
 

@@ -1,4 +1,4 @@
-"""Logins with a username and password that the directory checks."""
+"""Login with a username and password that are verified by the LDAP directory."""
 
 from __future__ import annotations
 
@@ -30,6 +30,8 @@ class LoginParams(Params):
 
 
 class LoggingIn(Members):
+    """The LDAP login endpoint and token renewal."""
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._threads = DirectoryThreads()
@@ -58,8 +60,10 @@ class LoggingIn(Members):
         return Response(data={}, auth=replace(auth, policies=[*auth.policies, *policies], group_aliases=groups))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        """Log in again with the stored password. A token can thus not be renewed after the account was deleted, or its
-        password or policies changed."""
+        """Renew a token by authenticating again with the stored password.
+
+        Renewal fails if the account was deleted, or if its password or policies have changed.
+        """
         config = await self.config(req.storage)
         if config is None:
             raise InvalidRequest("ldap backend not configured")
@@ -75,7 +79,9 @@ class LoggingIn(Members):
         self._threads.close()
 
     async def _check(self, config: Config, username: str, password: str) -> User:
-        """Check a password. Raises InvalidCredentials, or ServiceFailed if the directory cannot be reached."""
+        """Verify a password. Raises InvalidCredentials if it is wrong, and ServiceFailed if the directory is
+        unreachable.
+        """
         if not can_ask(username, password):
             raise InvalidCredentials(_FAILED, known=False)
         from .directory import Refused
@@ -86,8 +92,10 @@ class LoggingIn(Members):
             raise InvalidCredentials(_FAILED, known=error.known) from None
 
     async def ask(self, config: Config, work: Callable[[Directory], T]) -> T:
-        """Run ``work`` in a thread, within the time limits of the configuration. Raises ServiceFailed if the directory
-        cannot be reached. The reason is only logged."""
+        """Run ``work`` with a directory connection in a thread, within the configured timeouts.
+
+        Raises ServiceFailed if the directory is unreachable. The cause is logged but not returned to the client.
+        """
         with extra("ldap", "the auth method ldap"):
             from ...framework.ldap.connection import DirectoryError
             from .directory import Directory

@@ -20,7 +20,7 @@ class Members(members.Members, Configured):
 
     @read("users/{name:some}")
     async def read_user(self, req: Request, p: members.Name) -> dict[str, Any]:
-        """Show the policies and groups of a user."""
+        """Read the policies and groups of a user."""
         user = await super().read_user(req, p)
-        spelled = await self.spelling(req.storage)
-        return user | {"groups": ",".join(sorted({spelled(group) for group in user["groups"]}))}
+        normalize = await self.spelling(req.storage)
+        return user | {"groups": ",".join(sorted({normalize(group) for group in user["groups"]}))}

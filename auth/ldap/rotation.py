@@ -1,5 +1,4 @@
-"""Rotation of ``bindpass``, the password of the server's own account in the directory: on request
-(``config/rotate-root``) and by schedule."""
+"""Rotates ``bindpass``, the password of the bind account, on request (``config/rotate-root``) or on a schedule."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ from .login import LoggingIn
 
 _log = logging.getLogger(__name__)
 _BYTES = 32
-_ALL_KINDS = "-aA1"  # Active Directory wants characters of several kinds
+_ALL_KINDS = "-aA1"  # Satisfies Active Directory's complexity requirements.
 _AGAIN_SECONDS = 60.0
 
 
@@ -26,15 +25,15 @@ class LdapLogins(LoggingIn):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._turn = asyncio.Lock()  # for changes of bindpass
+        self._turn = asyncio.Lock()  # Serializes rotations.
 
     @update("config/rotate-root", external=True)
     async def rotate(self, req: Request, p: NoParams) -> None:
-        """Replace bindpass, in the directory and here, by a random password that only this server knows."""
+        """Rotate bindpass to a random password that only this server knows."""
         await self._rotate()
 
     async def due(self, storage: View, id: str) -> None:
-        """Replace bindpass if the time has come. After an error, try again soon."""
+        """Rotate ``bindpass`` if it is due, and schedule a retry if that fails."""
         try:
             if await self.system.transact(self._is_due):
                 await self._rotate()
@@ -44,6 +43,9 @@ class LdapLogins(LoggingIn):
             self.system.schedule(storage, self.clock.time() + _AGAIN_SECONDS, DUE)
 
     async def _is_due(self, storage: View) -> bool:
+        """Return whether a scheduled rotation should run now. If its window was missed, schedule the next one
+        instead.
+        """
         config, now = await self.config(storage), self.clock.time()
         if config is None or not config.due or config.due > now:
             return False
@@ -61,45 +63,51 @@ class LdapLogins(LoggingIn):
             await self._replace_password(config)
 
     async def _replace_password(self, config: Config) -> None:
-        there = config.for_rotation
-        if there.schema == "ad" and not there.encrypted:
+        """Generate a password, set it in the directory and store it, recording an intent for crash recovery."""
+        target = config.for_rotation
+        if target.schema == "ad" and not target.encrypted:
             raise InvalidRequest("Active Directory changes passwords only over TLS: use an ldaps:// URL or starttls")
         if config.password_policy:
-            new = await self.system.generate_password(config.password_policy)
+            password = await self.system.generate_password(config.password_policy)
         else:
-            new = secrets.token_urlsafe(_BYTES) + _ALL_KINDS
+            password = secrets.token_urlsafe(_BYTES) + _ALL_KINDS
 
         async def announce(storage: View) -> None:
-            """Let logins use the new password as soon as the directory has it."""
+            """Store the pending password, so that logins can use it as soon as the directory does."""
             if (current := await self.config(storage)) is not None:
-                self.keep(storage, current, replace(current, next_bindpass=new))
+                self.keep(storage, current, replace(current, next_bindpass=password))
 
-        details = {"binddn": config.binddn, "password": new, "old": config.bindpass}
+        details = {"binddn": config.binddn, "password": password, "old": config.bindpass}
         async with self.system.intend("rotation", details) as intent:
             await self.system.transact(announce)
-            await self.ask(there, lambda directory: directory.replace_password(new))
-            await self.system.transact(partial(self._store, old=config, password=new), settles=intent)
+            await self.ask(target, lambda directory: directory.replace_password(password))
+            await self.system.transact(partial(self._store, old=config, password=password), settles=intent)
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
-        """Complete a change that was interrupted."""
+        """Recover from an interrupted rotation: store the new password if the directory has it or accepts it on
+        retry.
+        """
         password = intent.details["password"]
         async with self._turn:
             config = await self.system.transact(self.config)
             if config is None or config.binddn != intent.details["binddn"] or config.bindpass == password:
                 return
-            there, unchanged = config.for_rotation, config.bindpass == intent.details.get("old")
-            changed = replace(there, bindpass=password)
+            target, unchanged = config.for_rotation, config.bindpass == intent.details.get("old")
+            changed = replace(target, bindpass=password)
             if await self.ask(changed, lambda directory: directory.accepts_own()) or (
-                unchanged and await self.ask(there, lambda directory: directory.repeat_change(password))
+                unchanged and await self.ask(target, lambda directory: directory.repeat_change(password))
             ):
                 await self.system.transact(partial(self._store, old=config, password=password))
 
     async def _store(self, storage: View, old: Config, password: str) -> None:
-        """Store the new password. Raises Unavailable if the one in ``old`` is not the current one any more."""
+        """Store the rotated password. Raises Unavailable if the bind credentials have changed since ``old`` was
+        read.
+        """
         config, now = await self.config(storage), self.clock.time()
         if config is None or (config.binddn, config.bindpass) != (old.binddn, old.bindpass):
-            raise Unavailable("another request has changed bindpass too")  # settle_rotation asks which one is right
+            # settle_rotation finds out which password is valid.
+            raise Unavailable("another request has changed bindpass too")
         due = config.schedule.following(now) if config.due else 0.0
         changed = replace(config, bindpass=password, next_bindpass="", previous_bindpass=config.bindpass)
         self.keep(storage, config, replace(changed, due=due, rotated=now))

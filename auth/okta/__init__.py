@@ -1,7 +1,7 @@
-"""The ``okta`` auth method: users log in with their name and password at Okta, and a second factor if Okta wants one.
+"""The ``okta`` auth method: users log in with their Okta username and password, and with MFA if Okta requires it.
 
-``config`` stores which organization at Okta it is. ``api`` speaks Okta's Authentication API. ``members`` stores
-the policies of users and groups. ``login`` contains the login route.
+``config`` stores the Okta organization, and ``api`` is the client for Okta's Authentication API. ``members`` maps users
+and groups to policies, and ``login`` has the login endpoint.
 """
 
 from .login import OktaLogins

@@ -1,4 +1,4 @@
-"""Takes over the configuration, users and groups of Vault and OpenBao."""
+"""Migrates the configuration, users and groups of the ``okta`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -21,5 +21,5 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
 
 
 def _domain(config: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Older versions have stored only whether the organization is one for tests."""
+    """Return the ``base_url`` setting, deriving it from ``is_production`` for old versions that stored only that."""
     return {"base_url": config.get("base_url") or ("" if config.get("is_production", True) else PREVIEW)}

@@ -1,4 +1,4 @@
-"""Okta's Authentication API (https://developer.okta.com/docs/reference/api/authn/), and the groups of users."""
+"""A client for Okta's Authentication API (https://developer.okta.com/docs/reference/api/authn/) and user groups."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from ...framework.messages import NOTHING
 from ...framework.records import dataclass
 
 _ABOUT_API_TOKEN = ("E0000005", "E0000006", "E0000011")
-"""Codes of errors with status 401 or 403 that are not about the user's password or passcode."""
+"""Error codes in 401 and 403 responses that concern the API token, not the user's password or passcode."""
 _PAGES = 50
 
 
 class ApiError(Exception):
-    """Okta cannot be reached, or answers with an error. The message is for operators."""
+    """Okta is unreachable or returned an error. The message is intended for operators."""
 
 
 class Refused(Exception):
-    """Okta does not accept a password or passcode. The message is for the user."""
+    """Okta rejected a password or passcode. The message is intended for the user."""
 
 
 @dataclass(frozen=True, slots=True)
 class Factor:
-    """A second factor of a user. ``kind`` is ``push`` or ``token:software:totp``, among others."""
+    """An MFA factor of a user. ``kind`` is Okta's factor type, such as ``push`` or ``token:software:totp``."""
 
     id: str
     kind: str
@@ -37,9 +37,11 @@ class Factor:
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """How far a login at Okta is. ``status`` and ``result`` are Okta's own words. ``login``: the
-    full name of the user, who may have typed a shorter one. ``number``: what the user must choose
-    on their phone, if Okta demands this."""
+    """The state of an Okta authentication transaction.
+
+    ``status`` and ``result`` are Okta's ``status`` and ``factorResult``. ``login`` is the full username; the user may
+    have typed a shorter form. ``number`` is the correct choice in a number challenge, if there is one.
+    """
 
     status: str
     user: str
@@ -51,7 +53,7 @@ class Transaction:
 
 
 class Okta:
-    """The organization at ``url``. Its methods raise ApiError."""
+    """An API client for the Okta organization at ``url``. Its methods raise ApiError if a request fails."""
 
     def __init__(self, client: HttpClient, url: str, api_token: str) -> None:
         self._client, self._base = client, f"{url}/api/v1/"
@@ -60,55 +62,57 @@ class Okta:
             self._headers["Authorization"] = f"SSWS {api_token}"
 
     async def log_in(self, username: str, password: str) -> Transaction:
-        """Begin a login. Raises Refused."""
+        """Start an authentication transaction. Raises CredentialsRejected if the password is wrong."""
         return await self._proceed("authn", {"username": username, "password": password})
 
     async def verify(
-        self, begun: Transaction, factor: Factor, passcode: str = "", *, forwarded_for: str = ""
+        self, transaction: Transaction, factor: Factor, passcode: str = "", *, forwarded_for: str = ""
     ) -> Transaction:
-        """Check a passcode, or send a push. Called again, this asks for the result of the push. Raises Refused.
+        """Verify a passcode or send a push notification. Calling this again polls for the result of the push.
 
-        ``forwarded_for``: the address that Okta shows to the user.
+        ``forwarded_for`` is the client address that Okta shows to the user. Raises CredentialsRejected if Okta rejects
+        the passcode.
         """
-        body = {"stateToken": begun.token} | ({"passCode": passcode} if passcode else {})
+        body = {"stateToken": transaction.token} | ({"passCode": passcode} if passcode else {})
         headers = {"X-Forwarded-For": forwarded_for} if forwarded_for else {}
-        answer = await self._proceed(f"authn/factors/{quote(factor.id, safe='')}/verify", body, headers)
-        return replace(answer, user=begun.user, login=begun.login)
+        updated = await self._proceed(f"authn/factors/{quote(factor.id, safe='')}/verify", body, headers)
+        return replace(updated, user=transaction.user, login=transaction.login)
 
     async def groups(self, user: str) -> list[str]:
-        """Return the names of the groups of a user."""
-        found: list[str] = []
+        """Fetch the names of a user's groups."""
+        names: list[str] = []
         url = f"{self._base}users/{quote(user, safe='')}/groups"
         for _ in range(_PAGES):
             links: dict[str, str] = {}
             page = await self._ask("GET", url, links=links)
             try:
-                found += [str(each["profile"]["name"]) for each in page]
+                names += [str(group["profile"]["name"]) for group in page]
             except (KeyError, TypeError):
                 raise ApiError("Okta's answer about groups cannot be read") from None
             if "next" not in links:
                 break
             url = links["next"]
-            if not url.startswith(self._base):  # it would get the API token
+            if not url.startswith(self._base):  # The API token must not be sent to another host.
                 raise ApiError("the next page of groups has another address")
-        return found
+        return names
 
     async def _proceed(self, path: str, body: Mapping[str, str], headers: Mapping[str, str] = NOTHING) -> Transaction:
-        answer = await self._ask("POST", self._base + path, orjson.dumps(body), headers=headers)
+        """POST to the Authentication API and parse the response as a transaction."""
+        response = await self._ask("POST", self._base + path, orjson.dumps(body), headers=headers)
         try:
-            inner = answer.get("_embedded") or {}
-            challenge = ((inner.get("factor") or {}).get("_embedded") or {}).get("challenge") or {}
-            number, user = challenge.get("correctAnswer"), inner.get("user") or {}
+            embedded = response.get("_embedded") or {}
+            challenge = ((embedded.get("factor") or {}).get("_embedded") or {}).get("challenge") or {}
+            number, user = challenge.get("correctAnswer"), embedded.get("user") or {}
             return Transaction(
-                status=str(answer["status"]),
+                status=str(response["status"]),
                 user=str(user.get("id", "")),
                 login=str((user.get("profile") or {}).get("login", "")),
-                token=str(answer.get("stateToken", "")),
+                token=str(response.get("stateToken", "")),
                 factors=tuple(
-                    Factor(str(each["id"]), str(each["factorType"]), str(each["provider"]))
-                    for each in inner.get("factors") or ()
+                    Factor(str(factor["id"]), str(factor["factorType"]), str(factor["provider"]))
+                    for factor in embedded.get("factors") or ()
                 ),
-                result=str(answer.get("factorResult", "")),
+                result=str(response.get("factorResult", "")),
                 number=None if number is None else int(number),
             )
         except (AttributeError, KeyError, TypeError, ValueError):
@@ -123,13 +127,18 @@ class Okta:
         headers: Mapping[str, str] = NOTHING,
         links: dict[str, str] | None = None,
     ) -> Any:
-        """Send a request and return the decoded JSON. Raises Refused."""
-        kind = {"Content-Type": "application/json"} if body else {}
+        """Send a request and return the decoded JSON. ``links``, if given, is updated from the Link header.
+
+        Raises CredentialsRejected if Okta rejects the user's credentials.
+        """
+        content_type = {"Content-Type": "application/json"} if body else {}
         try:
-            response = await self._client.request(method, url, headers={**self._headers, **kind, **headers}, body=body)
+            response = await self._client.request(
+                method, url, headers={**self._headers, **content_type, **headers}, body=body
+            )
             if links is not None:
                 links |= response.links()
-            answer = orjson.loads(response.body)
+            data = orjson.loads(response.body)
         except TransportError as error:
             raise ApiError(f"Okta cannot be reached: {error}") from None
         except orjson.JSONDecodeError:
@@ -137,10 +146,10 @@ class Okta:
         except ValueError:
             raise ApiError("Okta's response has a malformed Link header") from None
         if response.status == 200:
-            return answer
+            return data
         code, summary = (
-            (str(answer.get(name, ""))[:200] for name in ("errorCode", "errorSummary"))
-            if isinstance(answer, dict)
+            (str(data.get(name, ""))[:200] for name in ("errorCode", "errorSummary"))
+            if isinstance(data, dict)
             else ("", "")
         )
         if response.status in (401, 403) and code not in _ABOUT_API_TOKEN:

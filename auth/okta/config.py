@@ -1,4 +1,4 @@
-"""Which organization at Okta users belong to: ``config``."""
+"""The Okta organization that users belong to (``config``)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _HOST = re.compile(rf"{_NAMES.pattern}(:[0-9]{{1,5}})?")
 
 @dataclass(frozen=True, slots=True)
 class Config(StoredRole):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     org_name: Annotated[
         str, Field("Name of the organization: acme, if users log in at acme.okta.com.", aliases=("organization",))
@@ -39,7 +39,7 @@ class Config(StoredRole):
         return f"https://{self.org_name}.{self.base_url or _DOMAIN}"
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is missing or wrong."""
+        """Raise InvalidRequest if a setting is missing or invalid."""
         if not self.org_name:
             raise InvalidRequest("org_name is missing")
         if not _NAMES.fullmatch(self.org_name):
@@ -48,10 +48,10 @@ class Config(StoredRole):
             raise InvalidRequest("base_url must be the domain without the organization, such as oktapreview.com")
 
     def wire(self) -> dict[str, Any]:
-        shown = StoredRole.wire(self) | {"organization": self.org_name}
+        data = StoredRole.wire(self) | {"organization": self.org_name}
         if not self.base_url:
-            del shown["base_url"]
-        return shown
+            del data["base_url"]
+        return data
 
     def warnings(self) -> list[str]:
         if not self.bypass_okta_mfa:
@@ -67,19 +67,19 @@ class ConfigParams(TokenParams, fields_of=Config, old=("max_ttl", "ttl")):
 
 
 class Configured(StoredConfig[Config]):
-    """The routes of the configuration."""
+    """Configuration endpoints."""
 
     record = Config
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> Response:
-        """Show the organization, without the API token."""
+        """Read the Okta configuration, without the API token."""
         config = existing(await self.config(req.storage))
         return Response(data=config.wire(), warnings=config.warnings())
 
     @update("config", exists="config_exists")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the organization. A change affects only the settings in the request."""
+        """Configure the Okta organization. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
         config = old.changed(p, req.data)
         if "production" in p.given and config.base_url in ("", PREVIEW):

@@ -1,4 +1,4 @@
-"""Logins with a username and password, and perhaps a second factor, that Okta checks."""
+"""Login with a username, a password and optionally an MFA factor, all verified by Okta."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .api import ApiError, Factor, Okta, Refused, Transaction
 from .config import Config, Configured
 from .members import Members
 
-_PUSH_SECONDS = 50  # how long a user has to confirm; most clients wait a minute for an answer
+_PUSH_SECONDS = 50  # Most clients time out after a minute.
 _POLL_SECONDS = 1.0
 _PUSH, _TOTP = "push", "token:software:totp"
 _PROVIDERS = ("GOOGLE", "OKTA")
@@ -43,7 +43,7 @@ class NonceParams(Params):
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user who has logged in at Okta. ``login``: their full name there. ``groups``: None without an API token."""
+    """A user authenticated by Okta. ``login`` is the full username. ``groups`` is None if there is no API token."""
 
     login: str
     groups: Sequence[str] | None
@@ -56,15 +56,15 @@ class OktaLogins(Members, Configured):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._client = HttpClient()
-        self._numbers: dict[str, int] = {}  # for users to choose, by the nonce of the login
-        self._pushed: set[str] = set()  # ids of users who have not answered yet
+        self._numbers: dict[str, int] = {}  # Correct choices of pending number challenges, by login nonce.
+        self._pushed: set[str] = set()  # IDs of the users with a pending push.
 
     async def cleanup(self) -> None:
         await self._client.close()
 
     @update("login/{username:some}", auth=False, login="username")
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in. If Okta sends a push to the user's phone, this waits for the answer."""
+        """Log in. If Okta sends a push notification, the request waits until the user responds."""
         if p.provider and p.provider.upper() not in _PROVIDERS:
             raise InvalidRequest(f"provider must be one of {', '.join(_PROVIDERS)}")
         config = await self._needed(req.storage)
@@ -83,7 +83,7 @@ class OktaLogins(Members, Configured):
         return Response(auth=replace(auth, group_aliases=groups), warnings=user.warnings)
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        """Log in again with the stored password. Okta may send another push for this."""
+        """Renew a token by authenticating again with the stored password. Okta may send another push notification."""
         config = await self._needed(req.storage)
         p = LoginParams(username=auth.internal["username"], password=auth.internal["password"])
         user = await req.once(lambda: self._check(req, config, p))
@@ -95,7 +95,7 @@ class OktaLogins(Members, Configured):
 
     @read("verify/{nonce:some}", auth=False, external=True, writes=False)
     async def number(self, req: Request, p: NonceParams) -> dict[str, Any]:
-        """Show the number that a user has to choose on their phone to finish a login."""
+        """Read the number that the user must select on their phone to complete a number challenge."""
         if p.nonce not in self._numbers:
             raise NotFound
         return {"correct_answer": self._numbers[p.nonce]}
@@ -107,72 +107,84 @@ class OktaLogins(Members, Configured):
         return config
 
     async def _check(self, req: Request, config: Config, p: LoginParams) -> User:
-        """Log in at Okta. Raises InvalidCredentials, or InvalidRequest if Okta cannot be reached."""
+        """Authenticate a user with Okta, including MFA, and fetch their groups.
+
+        Raises InvalidCredentials if Okta rejects the user, and ServiceUnreachable if the API call fails.
+        """
         if not can_ask(p.username, p.password):
             raise InvalidCredentials(_FAILED, known=False)
         okta, address = Okta(self._client, config.url, config.api_token), req.headers.get("x-forwarded-for", "")
         try:
-            done = await okta.log_in(p.username, p.password)
-            if done.status == "MFA_REQUIRED" and not config.bypass_okta_mfa:
-                done = await self._second_factor(okta, done, p, address)
-            warnings = _accepted(config, done)
-            groups = await okta.groups(done.user) if config.api_token else None
+            transaction = await okta.log_in(p.username, p.password)
+            if transaction.status == "MFA_REQUIRED" and not config.bypass_okta_mfa:
+                transaction = await self._second_factor(okta, transaction, p, address)
+            warnings = _accepted(config, transaction)
+            groups = await okta.groups(transaction.user) if config.api_token else None
         except Refused as error:
             raise InvalidCredentials(f"Okta auth failed: {error}", known=True) from None
         except ApiError as error:
             raise ServiceUnreachable("Okta", str(error)) from None
         if groups == []:
             warnings.append("no Okta groups found; only policies from locally-defined groups available")
-        return User(done.login or p.username, groups, warnings)
+        return User(transaction.login or p.username, groups, warnings)
 
-    async def _second_factor(self, okta: Okta, begun: Transaction, p: LoginParams, address: str) -> Transaction:
-        """Check a passcode, or let the user confirm a push."""
+    async def _second_factor(self, okta: Okta, transaction: Transaction, p: LoginParams, address: str) -> Transaction:
+        """Complete MFA by verifying a TOTP passcode if one was given, or else by sending a push notification."""
         provider = p.provider.upper()
         factors = {
-            each.kind: each for each in begun.factors if each.provider in _PROVIDERS and provider in ("", each.provider)
+            factor.kind: factor
+            for factor in transaction.factors
+            if factor.provider in _PROVIDERS and provider in ("", factor.provider)
         }
         if p.totp and _TOTP in factors:
-            return await okta.verify(begun, factors[_TOTP], p.totp)
+            return await okta.verify(transaction, factors[_TOTP], p.totp)
         if _PUSH in factors:
-            return await self._push(okta, begun, factors[_PUSH], p.nonce, address)
+            return await self._push(okta, transaction, factors[_PUSH], p.nonce, address)
         if _TOTP in factors:
             raise InvalidRequest("'totp' passcode parameter is required to perform MFA")
         raise InvalidRequest("Okta Verify Push or TOTP or Google TOTP factor is required in order to perform MFA")
 
-    async def _push(self, okta: Okta, begun: Transaction, factor: Factor, nonce: str, address: str) -> Transaction:
-        if begun.user in self._pushed:  # users confirm sooner or later if they get push after push
+    async def _push(
+        self, okta: Okta, transaction: Transaction, factor: Factor, nonce: str, address: str
+    ) -> Transaction:
+        """Send a push notification and poll until the user responds. Raises InvalidCredentials on denial or timeout."""
+        # Limits MFA fatigue attacks: users who get one push after another eventually approve one.
+        if transaction.user in self._pushed:
             raise InvalidRequest("another login of the same user is waiting for a confirmation")
-        self._pushed.add(begun.user)
+        self._pushed.add(transaction.user)
         try:
             async with asyncio.timeout(_PUSH_SECONDS):
-                now = await okta.verify(begun, factor, forwarded_for=address)
-                while now.status == "MFA_CHALLENGE" and now.result == "WAITING":
-                    if now.number is not None:
+                current = await okta.verify(transaction, factor, forwarded_for=address)
+                while current.status == "MFA_CHALLENGE" and current.result == "WAITING":
+                    if current.number is not None:
                         if not 0 < len(nonce) <= _LONGEST_NONCE:
                             raise InvalidRequest(
                                 "nonce must be provided during login request when presented with number challenge"
                             )
-                        self._numbers[nonce] = now.number
+                        self._numbers[nonce] = current.number
                     await asyncio.sleep(_POLL_SECONDS)
-                    now = await okta.verify(begun, factor)
+                    current = await okta.verify(transaction, factor)
         except TimeoutError:
             raise InvalidCredentials("failed to complete multi-factor authentication", known=True) from None
         finally:
-            self._pushed.discard(begun.user)
+            self._pushed.discard(transaction.user)
             self._numbers.pop(nonce, None)
-        if now.result == "REJECTED":
+        if current.result == "REJECTED":
             raise InvalidCredentials("multi-factor authentication denied", known=True)
-        if now.result == "TIMEOUT":
+        if current.result == "TIMEOUT":
             raise InvalidCredentials("failed to complete multi-factor authentication", known=True)
-        return now
+        return current
 
 
-def _accepted(config: Config, done: Transaction) -> list[str]:
-    """Return warnings for the user. Raises InvalidCredentials if the login at Okta did not succeed."""
-    if done.status == "PASSWORD_WARN":
+def _accepted(config: Config, transaction: Transaction) -> list[str]:
+    """Check the final status of a transaction, and return warnings for the user.
+
+    Raises InvalidCredentials if authentication failed, and InvalidRequest if the user must first enroll in MFA.
+    """
+    if transaction.status == "PASSWORD_WARN":
         return ["Your Okta password expires soon; change it."]
-    if done.status == "SUCCESS" or (config.bypass_okta_mfa and done.status in _BYPASSED):
+    if transaction.status == "SUCCESS" or (config.bypass_okta_mfa and transaction.status in _BYPASSED):
         return []
-    if done.status.startswith("MFA_ENROLL"):
+    if transaction.status.startswith("MFA_ENROLL"):
         raise InvalidRequest(f"{_FAILED}: you must complete MFA enrollment to continue")
     raise InvalidCredentials(_FAILED, known=True)

@@ -10,21 +10,23 @@ from .. import members
 
 
 class Members(members.Members):
-    """A user may log in with any capitalization of the name. The list shows it as written: Terraform compares it."""
+    """User and group mappings. Usernames are case-insensitive, but are listed as written, since Terraform compares
+    them.
+    """
 
     @list_("users")
     async def list_users(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the users that have policies of their own."""
+        """List the users that have a policy mapping."""
         names = (await super().list_users(req, PageParams(after=p.after.lower(), limit=p.limit)))["keys"]
         return {"keys": [(await self.found(req.storage, "user", name) or {}).get("name", name) for name in names]}
 
     @read("users/{name:some}")
     async def read_user(self, req: Request, p: members.Name) -> dict[str, Any]:
-        """Show the policies and groups of a user."""
+        """Read the policies and groups of a user."""
         user = await super().read_user(req, p)
         return {"policies": user["policies"], "groups": user["groups"]}
 
     @update("users/{name:some}")
     async def write_user(self, req: Request, p: members.UserParams) -> None:
-        """Set the policies and groups of a user, who need not exist yet."""
+        """Set the policies and groups of a user. The user need not exist yet."""
         await self.keep_member(req, "user", p, groups=sorted(set(p.groups)), name=p.name)

@@ -1,7 +1,7 @@
-"""The ``radius`` auth method: users log in with a name and password that a RADIUS server checks.
+"""The ``radius`` auth method: users log in with a username and password that a RADIUS server verifies.
 
-``config`` stores how to reach the server. ``client`` exchanges packets with it. ``login`` contains the login route, and
-the policies of users.
+``config`` stores the connection settings, and ``client`` implements the protocol. ``login`` has the login endpoint and
+the users' policy mappings.
 """
 
 from .login import RadiusLogins

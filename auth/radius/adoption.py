@@ -1,4 +1,4 @@
-"""Takes over the configuration and the users of Vault and OpenBao."""
+"""Migrates the configuration and users of the ``radius`` auth method from Vault and OpenBao."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The RADIUS client: asks a server whether a password is correct (RFC 2865)."""
+"""A RADIUS client that verifies passwords (RFC 2865)."""
 
 from __future__ import annotations
 
@@ -10,23 +10,26 @@ from pyrad.packet import AccessAccept, AccessChallenge, AuthPacket, PacketError
 
 from .config import Config
 
-_USER_NAME, _USER_PASSWORD, _NAS_PORT, _REPLY_MESSAGE, _NAS_IDENTIFIER = 1, 2, 5, 18, 32  # attributes
-_SEND_AGAIN = 2.0  # seconds without an answer, after which the request is sent again
+_USER_NAME, _USER_PASSWORD, _NAS_PORT, _REPLY_MESSAGE, _NAS_IDENTIFIER = 1, 2, 5, 18, 32  # Attribute types.
+_SEND_AGAIN = 2.0
 _DEFAULT_SECONDS = 10
-LONGEST_PASSWORD = 128  # bytes
+LONGEST_PASSWORD = 128
 LONGEST_NAME = 253
 
 
 class NoAnswer(Exception):
-    """The server cannot be reached, or did not answer. The message is for operators."""
+    """The server is unreachable or sent no valid response. The message is intended for operators."""
 
 
 class Challenged(Exception):
-    """The server asks the user for something else, such as a code. The message is what it tells the user."""
+    """The server sent an Access-Challenge, for example for a one-time code. The message is its prompt for the user."""
 
 
 async def accepts(config: Config, username: str, password: str) -> bool:
-    """Return whether the RADIUS server accepts a password. Raises NoAnswer and Challenged."""
+    """Return whether the RADIUS server accepts a password.
+
+    Raises NoResponse if there is no valid response, and ChallengeRequired for an Access-Challenge.
+    """
     request = AuthPacket(secret=config.secret.encode("utf-8", "surrogatepass"))
     request.add_message_authenticator()
     request[_USER_NAME] = [username.encode()]
@@ -60,7 +63,10 @@ async def accepts(config: Config, username: str, password: str) -> bool:
 
 
 class _Exchange(asyncio.DatagramProtocol):
-    """Waits for the answer to a request. ``answer`` gets it. ``ignored``: why another answer was ignored."""
+    """Waits for an authentic reply to a request and resolves ``response`` with it.
+
+    ``discard_reason`` explains why the last invalid reply was discarded.
+    """
 
     def __init__(self, request: AuthPacket, config: Config) -> None:
         self._request, self._config = request, config

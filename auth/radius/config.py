@@ -1,4 +1,4 @@
-"""How to reach the RADIUS server: ``config``."""
+"""The connection settings for the RADIUS server (``config``)."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from ...framework.token_params import TokenParams
 from ...framework.wire import LINE, SECONDS
 from ..roles import StoredRole
 
-_LONGEST_IDENTIFIER = 253  # bytes, as for every attribute (RFC 2865 section 5)
+_LONGEST_IDENTIFIER = 253  # The limit for any attribute (RFC 2865 section 5).
 _LONGEST_TIMEOUT = 300
 
 
 @dataclass(frozen=True, slots=True)
 class Config(StoredRole):
-    """The configuration as stored."""
+    """The stored configuration."""
 
     host: Annotated[str, Field("Name or address of the RADIUS server.")] = ""
     port: Annotated[int, Field("Its UDP port.")] = 1812
@@ -39,7 +39,7 @@ class Config(StoredRole):
     ] = True
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is missing or wrong."""
+        """Raise InvalidRequest if a setting is missing or invalid."""
         for name in ("host", "secret"):
             if not getattr(self, name):
                 raise InvalidRequest(f"config parameter `{name}` cannot be empty")
@@ -70,14 +70,14 @@ def _import_pyrad() -> None:
 
 
 class Configured(ShownConfig[Config]):
-    """The routes of the configuration."""
+    """Configuration endpoints."""
 
     record = Config
 
     @update("config", exists="config_exists")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the RADIUS server. A change affects only the settings in the request."""
-        await asyncio.to_thread(_import_pyrad)  # so that a missing package is noticed now
+        """Configure the RADIUS server. Settings that are omitted keep their values."""
+        await asyncio.to_thread(_import_pyrad)  # Report a missing package now rather than at login.
         old = await self.config(req.storage) or Config()
         config = old.changed(p, req.data)
         req.storage.put(KEY, config.dump())

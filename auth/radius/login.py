@@ -1,4 +1,4 @@
-"""Logins with a username and password that the RADIUS server checks, and the policies of users: ``users/NAME``."""
+"""RADIUS login, and the policy mappings of users (``users/NAME``)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class RadiusLogins(Users, Configured):
 
     @update("users/{name:some}", exists="user_exists")
     async def write_user(self, req: Request, p: PolicyParams) -> None:
-        """Set the policies of a user, who need not exist yet."""
+        """Set the policies of a user. The user need not exist yet."""
         refuse_root(p.policies)
         await self.keep_member(req, "user", p)
 
@@ -57,8 +57,10 @@ class RadiusLogins(Users, Configured):
         return Response(auth=auth)
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        """Log in again with the stored password. A token can thus not be renewed after the password or the policies
-        have changed, or if it was a one-time password."""
+        """Renew a token by authenticating again with the stored password.
+
+        Renewal fails if the password or the policies have changed, or if it was a one-time password.
+        """
         config = await self._needed(req.storage)
         username = auth.internal["username"]
         await req.once(lambda: self._check(config, username, auth.internal["password"]))
@@ -74,18 +76,23 @@ class RadiusLogins(Users, Configured):
         return config
 
     async def _policies(self, storage: ReadView, config: Config, username: str) -> list[str]:
+        """Return a user's mapped policies, or ``unregistered_user_policies`` if there is no mapping."""
         user = await self.found(storage, "user", username)
         return list(config.unregistered_user_policies if user is None else user["policies"])
 
     async def _check(self, config: Config, username: str, password: str) -> None:
-        """Check a password. Raises InvalidCredentials, or InvalidRequest if the RADIUS server does not decide."""
+        """Verify a password with the RADIUS server.
+
+        Raises InvalidCredentials if it is wrong, ServiceUnreachable if there is no response, and InvalidRequest if the
+        server sends a challenge.
+        """
         with extra("radius", "the auth method radius"):
             from .client import LONGEST_NAME, LONGEST_PASSWORD, Challenged, NoAnswer, accepts
         if (
             not can_ask(username, password)
             or len(username.encode()) > LONGEST_NAME
             or len(password.encode()) > LONGEST_PASSWORD
-            or "\x00" in password  # zeros at the end of a password are ignored
+            or "\x00" in password  # RADIUS ignores trailing NUL bytes in a password.
         ):
             raise InvalidCredentials(_DENIED, known=False)
         try:
@@ -93,7 +100,7 @@ class RadiusLogins(Users, Configured):
                 return
         except NoAnswer as error:
             raise ServiceUnreachable("the RADIUS server", str(error)) from None
-        except Challenged as challenge:  # the password may be right
+        except Challenged as challenge:  # Not counted as a failed login, since the password may be correct.
             raise InvalidRequest(
                 f"the RADIUS server asks for more than this password: {str(challenge)[:_LONGEST_QUESTION]!r}. Many"
                 " servers take a code together with the password"

@@ -1,4 +1,4 @@
-"""Access keys of IAM users, which have at most two."""
+"""Manages the access keys of IAM users. A user can have at most two."""
 
 from __future__ import annotations
 
@@ -6,26 +6,26 @@ from ...framework.clock import parse_rfc3339
 from .api import MISSING, AssumedRole, AwsApi, AwsError, C
 from .signature import Credentials
 
-_SOON = 600  # seconds in which a request that has created a key has ended, even if clocks differ
+_SOON = 600  # A key is created within this time of its request, allowing for clock skew.
 
 
 async def access_keys(api: AwsApi[C], user: str, role: AssumedRole | None = None) -> dict[str, float]:
-    """Return the ids of a user's access keys, and when each was created. Raises AwsError."""
-    found = await api.iam_list("ListAccessKeys", "AccessKeyMetadata", role, UserName=user)
-    return {each.findtext("AccessKeyId", ""): parse_rfc3339(each.findtext("CreateDate", "")) for each in found}
+    """Return the creation time of each of a user's access keys, by key ID. Raises AwsError on failure."""
+    items = await api.iam_list("ListAccessKeys", "AccessKeyMetadata", role, UserName=user)
+    return {item.findtext("AccessKeyId", ""): parse_rfc3339(item.findtext("CreateDate", "")) for item in items}
 
 
 async def create_access_key(api: AwsApi[C], user: str, role: AssumedRole | None = None) -> Credentials:
-    """Raises AwsError."""
-    made = await api.iam("CreateAccessKey", role, UserName=user)
-    key, secret = (made.findtext(f"AccessKey/{name}", "") for name in ("AccessKeyId", "SecretAccessKey"))
+    """Create an access key for an IAM user. Raises AwsError on failure."""
+    result = await api.iam("CreateAccessKey", role, UserName=user)
+    key, secret = (result.findtext(f"AccessKey/{name}", "") for name in ("AccessKeyId", "SecretAccessKey"))
     if not (key and secret):
         raise AwsError("AWS has created no access key")
     return Credentials(key, secret)
 
 
 async def delete_access_key(api: AwsApi[C], user: str, key: str, role: AssumedRole | None = None) -> None:
-    """Delete a key, unless it is gone. Raises AwsError."""
+    """Delete an access key if it still exists. Raises AwsError on failure."""
     try:
         await api.iam("DeleteAccessKey", role, UserName=user, AccessKeyId=key)
     except AwsError as error:
@@ -34,10 +34,12 @@ async def delete_access_key(api: AwsApi[C], user: str, key: str, role: AssumedRo
 
 
 async def delete_unknown_keys(
-    api: AwsApi[C], user: str, known: set[str], began: float, role: AssumedRole | None = None
+    api: AwsApi[C], user: str, stored_keys: set[str], started_at: float, role: AssumedRole | None = None
 ) -> None:
-    """Delete what a request has created, but not stored. ``known``: the keys that are stored. ``began``: when
-    the request began."""
+    """Delete access keys that an interrupted request created but did not store.
+
+    These are the keys that are not in ``stored_keys`` and were created around ``started_at``, the time of the request.
+    """
     for key, created in (await access_keys(api, user, role)).items():
-        if key not in known and abs(created - began) < _SOON:
+        if key not in stored_keys and abs(created - started_at) < _SOON:
             await delete_access_key(api, user, key, role)

@@ -1,6 +1,6 @@
-"""Requests to STS, IAM and EC2 (AWS Query protocol).
+"""A client for STS, IAM and EC2 (AWS Query protocol).
 
-Without credentials in the configuration, the server's own are used, but only for Amazon's own hosts.
+If the configuration has no credentials, the server's ambient credentials are used, but only for Amazon's own hosts.
 """
 
 from __future__ import annotations
@@ -30,23 +30,26 @@ C = TypeVar("C", bound=AwsConfig)
 
 FORM = "application/x-www-form-urlencoded; charset=utf-8"
 MISSING = "NoSuchEntity"
-"""The code of the error if a user, key or policy does not exist."""
+"""The error code for a user, key or policy that does not exist."""
 
 _VERSIONS = {"sts": "2011-06-15", "iam": "2010-05-08", "ec2": "2016-11-15"}
 _NAMESPACE = re.compile(r"""\sxmlns=("[^"]*"|'[^']*')""")
 _ONCE = frozenset({"CreateUser", "CreateAccessKey"})
-"""Actions that must not be repeated if they may have had an effect."""
+"""Actions that must not be retried if they may have taken effect."""
 _OF_OLD_THINGS = ("Delete", "Detach", "List", "Remove")
-"""How the names of actions begin for which something that is missing has not just been created."""
+"""Prefixes of the actions for which a missing entity is not retried as an eventual consistency delay."""
 _RETRIES = 3
-_SESSION = 900  # lifetime of the credentials of an assumed role, in seconds
+_SESSION = 900  # Lifetime of assumed role credentials.
 _RESERVE = 60
 _MOST_PAGES = 1000
 
 
 class AwsError(ServiceFailed):
-    """AWS cannot be reached, or has answered with an error. ``code``: the error's name, such as ``NoSuchEntity``; empty
-    if it has none. ``refused``: whether AWS has certainly done nothing."""
+    """AWS is unreachable or returned an error.
+
+    ``code`` is the AWS error code, such as ``NoSuchEntity``, or empty. ``refused`` is true if AWS definitely did not
+    perform the action.
+    """
 
     def __init__(self, message: str, code: str = "", *, status: int = 0) -> None:
         super().__init__(message, temporary=AwsRetries(0, awaits_new=False).is_temporary(status, code.encode()))
@@ -56,7 +59,7 @@ class AwsError(ServiceFailed):
 
 @dataclass(frozen=True, slots=True)
 class AssumedRole:
-    """A role with which another account is asked, or the same one with other rights."""
+    """An IAM role to assume, for access to another account or for different permissions in the same one."""
 
     arn: str
     external_id: str = ""
@@ -64,55 +67,66 @@ class AssumedRole:
 
 
 class AwsApi(Generic[C]):
-    """A client for AWS, with the credentials of assumed roles."""
+    """An AWS client that caches the credentials of assumed roles."""
 
     def __init__(self, config: C, clock: Clock, http: BaseHttpClient, *, server_credentials: Permission) -> None:
-        """``server_credentials``: whether the server's own credentials may be used."""
+        """Create a client. ``server_credentials`` controls whether the server's ambient credentials may be used."""
         self.config = config
         self.now = clock.time
         self._clock, self._http = clock, http
         self._own, self._may_use_own = OwnCredentials(), server_credentials
         self._assumed: dict[AssumedRole, tuple[Credentials, float]] = {}
 
-    async def iam(self, action: str, role: AssumedRole | None = None, place: str = "", /, **parameters: str) -> Element:
-        """Ask IAM, and return the result of the action. ``place``: the partition of AWS, if it is not that of the
-        configured region. Raises AwsError and InvalidRequest."""
-        there = partition(place or self.config.partition)
-        address = url(self.config.iam_endpoint) or f"https://{there.iam}"
+    async def iam(
+        self, action: str, role: AssumedRole | None = None, partition_name: str = "", /, **parameters: str
+    ) -> Element:
+        """Call an IAM action, optionally as an assumed ``role``, and return its result element.
+
+        ``partition_name`` defaults to the partition of the configured region. Raises AwsError or InvalidRequest on
+        failure.
+        """
+        target = partition(partition_name or self.config.partition)
+        address = url(self.config.iam_endpoint) or f"https://{target.iam}"
         credentials = await self._credentials(role, address)
-        answer = await self._ask("iam", address, there.home, credentials, action, parameters)
-        result = answer.find(f"{action}Result")
-        return answer if result is None else result  # many actions have no result
+        response = await self._ask("iam", address, target.home, credentials, action, parameters)
+        result = response.find(f"{action}Result")
+        return response if result is None else result  # Many actions have no result element.
 
     async def iam_list(
         self, action: str, items: str, role: AssumedRole | None = None, /, **parameters: str
     ) -> list[Element]:
-        """Ask IAM for a list, and return the items of all its pages. ``items``: the name of the list in the result."""
-        found: list[Element] = []
+        """Call a paginated IAM action, and return the members of the list named ``items`` from all pages."""
+        members: list[Element] = []
         for _ in range(_MOST_PAGES):
             result = await self.iam(action, role, **parameters)
-            found += result.iterfind(f"{items}/member")
+            members += result.iterfind(f"{items}/member")
             if result.findtext("IsTruncated") != "true":
                 break
             parameters["Marker"] = result.findtext("Marker", "")
-        return found
+        return members
 
     async def ec2(
         self, region: str, endpoint: str, action: str, role: AssumedRole | None = None, **parameters: str
     ) -> Element:
-        """Ask EC2 in a region, and return its answer. ``endpoint``: its address, if that is not Amazon's. Raises
-        AwsError and InvalidRequest."""
+        """Call an EC2 action in a region and return the response. ``endpoint``, if set, replaces Amazon's URL.
+
+        Raises AwsError or InvalidRequest on failure.
+        """
         address = url(endpoint) or f"https://{regional_host('ec2', region)}"
         return await self._ask("ec2", address, region, await self._credentials(role, address), action, parameters)
 
     async def sts(self, action: str, **parameters: str) -> Element:
-        """Ask STS with the configured credentials, and return the result of the action. Raises AwsError and
-        InvalidRequest."""
-        places = self.config.sts_places(self.config.partition)
-        return await self._ask_sts(places, await self._configured(*(each for each, _ in places)), action, parameters)
+        """Call an STS action with the configured credentials and return its result element.
+
+        Raises AwsError or InvalidRequest on failure.
+        """
+        endpoints = self.config.sts_places(self.config.partition)
+        return await self._ask_sts(
+            endpoints, await self._configured(*(endpoint for endpoint, _ in endpoints)), action, parameters
+        )
 
     async def send(self, address: str, headers: Mapping[str, str], body: bytes, action: str = "") -> Element:
-        """Send a signed request and return the XML of the answer. Raises AwsError."""
+        """Send a signed request, with retries, and return the parsed XML response. Raises AwsError on failure."""
         retries = partial(
             AwsRetries,
             most=_RETRIES if self.config.max_retries < 0 else self.config.max_retries,
@@ -123,51 +137,54 @@ class AwsApi(Generic[C]):
             response = await self._http.request("POST", address, headers=headers, body=body, retries=retries)
         except TransportError as error:
             raise AwsError(f"AWS cannot be reached: {error}") from None
-        found = _parse(response.body)
-        if response.status != 200 or found is None:
-            code, reason = _reason(found)
+        root = _parse(response.body)
+        if response.status != 200 or root is None:
+            code, reason = _reason(root)
             raise AwsError(f"received error code {response.status} from AWS: {reason}", code, status=response.status)
-        return found
+        return root
 
     async def _configured(self, *urls: str) -> Credentials:
-        """Return the credentials for requests to ``urls``: those of the configuration, or the server's own."""
+        """Return the configured credentials, or else the server's ambient credentials if they may be sent to
+        ``urls``.
+        """
         return self.config.credentials() or await own_credentials(
             self._own, self._clock, self._http, *urls, allowed=self._may_use_own
         )
 
     async def _credentials(self, role: AssumedRole | None, address: str) -> Credentials:
-        """Return the credentials for a request to ``address``, which is sent with a role."""
+        """Return the credentials for a request to ``address``, assuming ``role`` if one is given."""
         if role is None:
             return await self._configured(address)
-        places = self.config.sts_places(Principal.parse(role.arn).partition)
-        own = await self._configured(address, *(each for each, _ in places))
+        endpoints = self.config.sts_places(Principal.parse(role.arn).partition)
+        source_credentials = await self._configured(address, *(endpoint for endpoint, _ in endpoints))
         now = self._clock.time()
-        known = self._assumed.get(role)
-        if known is None or known[1] <= now:
+        cached = self._assumed.get(role)
+        if cached is None or cached[1] <= now:
             parameters = {"RoleArn": role.arn, "RoleSessionName": role.session, "DurationSeconds": str(_SESSION)}
             if role.external_id:
                 parameters["ExternalId"] = role.external_id
-            result = await self._ask_sts(places, own, "AssumeRole", parameters)
-            known = self._assumed[role] = temporary(result), now + _SESSION - _RESERVE
-        return known[0]
+            result = await self._ask_sts(endpoints, source_credentials, "AssumeRole", parameters)
+            cached = self._assumed[role] = temporary(result), now + _SESSION - _RESERVE
+        return cached[0]
 
     async def _ask_sts(
-        self, places: Sequence[tuple[str, str]], credentials: Credentials, action: str, parameters: Mapping[str, str]
+        self, endpoints: Sequence[tuple[str, str]], credentials: Credentials, action: str, parameters: Mapping[str, str]
     ) -> Element:
-        """Ask the first of several addresses of STS that answers."""
-        for address, region in places[:-1]:
+        """Call an STS action, failing over to the next endpoint if one is unavailable."""
+        for address, region in endpoints[:-1]:
             try:
                 return await self._result_of_sts(address, region, credentials, action, parameters)
             except AwsError as error:
                 if error.refused:
                     raise
-        return await self._result_of_sts(*places[-1], credentials, action, parameters)
+        return await self._result_of_sts(*endpoints[-1], credentials, action, parameters)
 
     async def _result_of_sts(
         self, address: str, region: str, credentials: Credentials, action: str, parameters: Mapping[str, str]
     ) -> Element:
-        answer = await self._ask("sts", address, region, credentials, action, parameters)
-        result = answer.find(f"{action}Result")
+        """Call an action at one STS endpoint and return its result element."""
+        response = await self._ask("sts", address, region, credentials, action, parameters)
+        result = response.find(f"{action}Result")
         if result is None:
             raise AwsError(f"AWS has answered {action} without a result")
         return result
@@ -176,6 +193,7 @@ class AwsApi(Generic[C]):
         self, service: str, address: str, region: str, credentials: Credentials, action: str,
         parameters: Mapping[str, str],
     ) -> Element:  # fmt: skip
+        """Sign and send a Query API request, and return the parsed response."""
         body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
         headers = signed(
             credentials, region, self._clock.time(), "POST", "/", {},
@@ -185,21 +203,24 @@ class AwsApi(Generic[C]):
 
 
 async def own_credentials(
-    own: OwnCredentials, clock: Clock, http: BaseHttpClient, *urls: str, allowed: Permission
+    provider: OwnCredentials, clock: Clock, http: BaseHttpClient, *urls: str, allowed: Permission
 ) -> Credentials:
-    """Return the server's own credentials for requests to ``urls``. Raises InvalidRequest."""
+    """Return the server's ambient credentials for requests to ``urls``.
+
+    Raises InvalidRequest if there are none, or if they may not be sent there.
+    """
     try:
-        found = await own.get(clock, http)
+        credentials = await provider.get(clock, http)
     except ValueError as error:
         raise AwsError(str(error)) from None
-    if found is None:
+    if credentials is None:
         raise InvalidRequest("there are no credentials for AWS: set access_key and secret_key in its configuration")
     check_recipients("AWS", *urls, allowed=allowed)
-    return found
+    return credentials
 
 
 def temporary(result: Element) -> Credentials:
-    """Return the credentials in a result of STS. Raises AwsError."""
+    """Extract the temporary credentials from an STS result. Raises AwsError if they are missing."""
     key, secret, token = (
         result.findtext(f"Credentials/{name}", "") for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")
     )
@@ -209,9 +230,9 @@ def temporary(result: Element) -> Credentials:
 
 
 def _parse(raw: bytes) -> Element | None:
-    """Parse XML, and remove its namespace. Returns None for anything else."""
+    """Parse an XML response and strip its namespace. Return None if it is malformed or contains declarations."""
     text = raw.decode("utf-8", "replace")
-    if "<!" in text:  # AWS sends no declarations; in them, a few bytes could define a text of any length
+    if "<!" in text:  # AWS never sends DTD declarations, and they would allow entity expansion attacks.
         return None
     try:
         return ElementTree.fromstring(_NAMESPACE.sub("", text, count=1))  # noqa: S314 # see above
@@ -219,9 +240,9 @@ def _parse(raw: bytes) -> Element | None:
         return None
 
 
-def _reason(answer: Element | None) -> tuple[str, str]:
-    """Return the code of an error, and what it says."""
-    error = None if answer is None else answer.find(".//Error")
+def _reason(response: Element | None) -> tuple[str, str]:
+    """Return the error code and message of an error response."""
+    error = None if response is None else response.find(".//Error")
     if error is None:
         return "", "the answer is not XML that AWS documents"
     code = error.findtext("Code", "")

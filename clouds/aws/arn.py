@@ -1,4 +1,4 @@
-"""IAM users and roles, and their names (ARN)."""
+"""Parses the ARNs of IAM principals."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ _KINDS = ("user", "role", "assumed-role", "instance-profile")
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """A user or role. ``kind``: user, role, or assumed-role for a session of a role with the name ``session``. ``id``:
-    the unique id, which a new user or role of the same name does not have."""
+    """An IAM user, role, role session or instance profile.
+
+    ``kind`` is the ARN's resource type; for ``assumed-role``, ``session`` is the session name. ``id`` is the unique ID,
+    which changes if the principal is recreated with the same name.
+    """
 
     arn: str
     partition: str
@@ -25,7 +28,10 @@ class Principal:
 
     @classmethod
     def parse(cls, arn: str, user_id: str = "") -> Self:
-        """Parse an ARN. ``user_id``: UserId from STS, with the name of the session. Raises InvalidRequest."""
+        """Parse an ARN. ``user_id`` is the UserId from STS, which may end in a session name.
+
+        Raises InvalidRequest if the ARN does not name an IAM principal.
+        """
         parts = arn.split(":")
         if len(parts) != 6 or parts[0] != "arn" or parts[2] not in ("iam", "sts"):
             raise InvalidRequest(f'error parsing arn "{arn[:255]}": it is not the name of a user or role')
@@ -37,5 +43,5 @@ class Principal:
 
     @property
     def canonical(self) -> str:
-        """The ARN without the path. Sessions have that of their role."""
+        """The ARN without its path. For a role session, this is the ARN of the role."""
         return f"arn:{self.partition}:iam::{self.account}:{self.kind.removeprefix('assumed-')}/{self.name}"

@@ -1,4 +1,4 @@
-"""How to reach AWS: the settings that the configurations of engines and auth methods have in common."""
+"""The AWS connection settings that secrets engines and auth methods share."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .signature import Credentials
 
 @dataclass(frozen=True, slots=True)
 class AwsConfig(AutomatedRotation):
-    """A configuration as stored."""
+    """The stored AWS connection settings."""
 
     access_key: Annotated[
         str, Field("Access key for requests to AWS. If it is missing, the server's own credentials are used.")
@@ -32,55 +32,63 @@ class AwsConfig(AutomatedRotation):
 
     @property
     def partition(self) -> str:
-        """The partition of AWS with the configured region."""
+        """The AWS partition of the configured region."""
         return partition_of(self.sts_region)
 
     def credentials(self) -> Credentials | None:
-        """Return the configured credentials; None if there are none."""
+        """Return the configured credentials, or None if they are incomplete."""
         return Credentials(self.access_key, self.secret_key) if self.access_key and self.secret_key else None
 
     def endpoints(self) -> Sequence[tuple[str, str]]:
-        """The addresses of services that are not Amazon's own, each after the name of its setting."""
+        """Return the name and value of each custom endpoint setting."""
         return [("iam_endpoint", self.iam_endpoint), ("sts_endpoint", self.sts_endpoint)]
 
     def sts_places(self, partition_name: str) -> list[tuple[str, str]]:
-        """The URLs of STS, each with its region, in the order in which they are tried. Raises InvalidRequest."""
+        """Return the URL and region of each STS endpoint, in failover order.
+
+        Raises InvalidRequest if the partition or region is unknown.
+        """
         region = self.sts_region or partition(partition_name).home
         return [(url(self.sts_endpoint) or f"https://{regional_host('sts', region)}", region)]
 
     def written(self, p: Params, now: float) -> Self:
-        """Return the configuration with the changes in a request. Raises InvalidRequest."""
-        given = {name: getattr(p, name) for name in p.given & self.specs().keys()}
-        config = replace(self, **given_schedule(given))
+        """Return the configuration with a request's changes applied. Raises InvalidRequest if the result is invalid."""
+        updates = {name: getattr(p, name) for name in p.given & self.specs().keys()}
+        config = replace(self, **given_schedule(updates))
         config.check()
         config = config.scheduled(self, now)
         if "access_key" in p.given and not config.access_key and "secret_key" not in p.given:
-            config = replace(config, secret_key="")  # Terraform removes credentials in this way
+            config = replace(config, secret_key="")  # This is how Terraform removes credentials.
         for name, address in config.endpoints():
             if address and (name, address) not in self.endpoints():
                 check_url(name, url(address))
         return config
 
     def warnings(self) -> list[str]:
-        """What the user should know about the configuration."""
+        """Return warnings about the configuration."""
         if bool(self.access_key) == bool(self.secret_key):
             return []
         missing = "secret_key" if self.access_key else "access_key"
         return [f"{missing} is missing: until it is set, the server's own credentials are used."]
 
     def warnings_after(self, old: Self, p: Params) -> list[str]:
-        """What the user should know after a request that has changed the configuration from ``old``."""
-        moved = [
+        """Return the warnings for an update from ``old``, including one for each new endpoint that gets the stored
+        key.
+        """
+        changed = [
             name
             for name, address in self.endpoints()
             if address
             and (name, address) not in old.endpoints()
             and not is_host_of("sts|iam|ec2", address.removeprefix("https://").rstrip("/"))
         ]
-        sent = old.credentials() and self.credentials()
-        return [*self.warnings(), *(warning for name in moved if sent for warning in still_sent(p, name, "secret_key"))]
+        has_credentials = old.credentials() and self.credentials()
+        return [
+            *self.warnings(),
+            *(warning for name in changed if has_credentials for warning in still_sent(p, name, "secret_key")),
+        ]
 
 
 def url(address: str) -> str:
-    """Return the URL in a setting, which may contain only the host."""
+    """Return an endpoint setting as a URL, adding ``https://`` if it is only a host."""
     return f"https://{address}" if address and "://" not in address else address

@@ -1,5 +1,7 @@
-"""The files of Amazon's own tools, ``~/.aws/config`` and ``~/.aws/credentials``
-(docs.aws.amazon.com/sdkref/latest/guide/file-format.html)."""
+"""Reads the AWS shared config files, ``~/.aws/config`` and ``~/.aws/credentials``.
+
+See docs.aws.amazon.com/sdkref/latest/guide/file-format.html.
+"""
 
 from __future__ import annotations
 
@@ -12,33 +14,38 @@ from .signature import Credentials
 _OF_LIBRARY = frozenset({
     "credential_process", "login_session", "role_arn", "sso_account_id", "sso_session", "web_identity_token_file",
 })  # fmt: skip
-"""Settings of profiles whose credentials come from somewhere else."""
+"""Profile settings that name a credential source for which botocore is needed."""
 
 
 def profile(name: str = "", file: str = "") -> Mapping[str, str]:
-    """Return the settings of a profile, by default of that in AWS_PROFILE. ``file``: the one with credentials. Raises
-    ValueError if there is no such profile."""
-    from configparser import ConfigParser, Error  # only few servers need it
+    """Return the settings of a profile, by default the one in AWS_PROFILE. ``file`` overrides the credentials file.
+
+    Raises ValueError if a file cannot be parsed or a named profile does not exist.
+    """
+    from configparser import ConfigParser, Error  # Few servers need this module.
 
     name = name or os.environ.get("AWS_PROFILE") or os.environ.get("AWS_DEFAULT_PROFILE") or "default"
     config = os.environ.get("AWS_CONFIG_FILE") or "~/.aws/config"
     file = file or os.environ.get("AWS_SHARED_CREDENTIALS_FILE") or "~/.aws/credentials"
-    found: dict[str, str] = {}
+    settings: dict[str, str] = {}
     for path, section in ((config, name if name == "default" else f"profile {name}"), (file, name)):
         parser = ConfigParser(interpolation=None)
         try:
             parser.read(os.path.expanduser(path), "utf-8")
         except (Error, UnicodeDecodeError):
             raise ValueError(f"{path} cannot be read") from None
-        found |= parser[section] if parser.has_section(section) else {}
-    if not found and name != "default":
+        settings |= parser[section] if parser.has_section(section) else {}
+    if not settings and name != "default":
         raise ValueError(f"there is no profile {name} in {config} or {file}")
-    return found
+    return settings
 
 
 def credentials(name: str = "", file: str = "", *, access_keys: bool = True) -> Credentials | None:
-    """Return the credentials of a profile. ``access_keys``: whether they may be in the file itself, which a pod's role
-    has priority over. Raises ValueError."""
+    """Return the credentials of a profile, or None. Raises ValueError if they cannot be obtained.
+
+    With ``access_keys`` false, static keys in the file are ignored, because a pod's IAM role takes precedence over
+    them.
+    """
     settings = profile(name, file)
     if not _OF_LIBRARY.isdisjoint(settings):
         return _of_library(name, file)
@@ -49,7 +56,7 @@ def credentials(name: str = "", file: str = "", *, access_keys: bool = True) -> 
 
 
 def _of_library(name: str, file: str) -> Credentials | None:
-    """Let Amazon's library find the credentials. It knows all kinds, such as those of another role, or of a program."""
+    """Resolve a profile's credentials with botocore, which supports assumed roles, SSO and credential processes."""
     try:
         with extra("awskms", "this kind of credentials in ~/.aws"):
             from botocore.exceptions import BotoCoreError, ClientError
@@ -60,8 +67,8 @@ def _of_library(name: str, file: str) -> Credentials | None:
     if file:
         session.set_config_variable("credentials_file", file)
     try:
-        found = session.get_credentials()
-        frozen = found and found.get_frozen_credentials()
+        resolved = session.get_credentials()
+        frozen = resolved and resolved.get_frozen_credentials()
     except (BotoCoreError, ClientError) as error:
         raise ValueError(f"AWS has given no credentials: {error}") from None
     return Credentials(frozen.access_key, frozen.secret_key, frozen.token or "") if frozen else None

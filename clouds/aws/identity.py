@@ -1,8 +1,8 @@
-"""The server's own credentials for AWS: in its environment, of its IAM role, or in the files of Amazon's tools.
+"""The server's ambient AWS credentials: from its environment, its IAM role, or the shared config files.
 
-A pod gets those of its role from STS (IAM roles for service accounts in EKS) or from the agent of EKS Pod Identity, a
-task from the agent of ECS, and an instance from its metadata service. Environment variables say which of them to ask,
-and where. EKS and ECS set them.
+A pod gets its role's credentials from STS (IAM roles for service accounts in EKS) or from the EKS Pod Identity agent,
+an ECS task from the ECS agent, and an EC2 instance from its metadata service (IMDS). Environment variables, which EKS
+and ECS set, select the source and its address.
 """
 
 from __future__ import annotations
@@ -24,39 +24,44 @@ from . import files
 from .signature import Credentials
 
 METADATA = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
-"""The variable for the address of the metadata service. It has no default, so that nobody asks it by accident."""
+"""The variable with the address of the metadata service. There is no default, so it is never queried by accident."""
 
 _TOKEN_FILE = "AWS_WEB_IDENTITY_TOKEN_FILE"
 _TASKS = "http://169.254.170.2"
-"""The agent of ECS (docs.aws.amazon.com/sdkref/latest/guide/feature-container-credentials.html). It is asked only if
-the environment has the path of the task's credentials."""
+"""The ECS agent (docs.aws.amazon.com/sdkref/latest/guide/feature-container-credentials.html). It is queried only if the
+environment has the path of the task's credentials."""
 
-_RESERVE = 300  # seconds before the credentials expire in which they are replaced
-_OF_FILE = 300  # seconds after which a file is read again
-_OPTIONAL_SECONDS = 2.0  # for an answer that need not come
+_RESERVE = 300  # Credentials are refreshed this long before they expire.
+_OF_FILE = 300  # How long credentials from a file are cached.
+_OPTIONAL_SECONDS = 2.0  # For requests that are allowed to fail.
 _XML = re.compile("<(AccessKeyId|SecretAccessKey|SessionToken|Expiration)>([^<]+)")
 
 Temporary = tuple[Credentials, float]
-"""Credentials, and until when to use them, in seconds since the epoch."""
+"""Credentials, and the Unix time at which to refresh them."""
 
 
 class OwnCredentials:
-    """Keeps them until shortly before they expire."""
+    """Finds the server's ambient AWS credentials, and caches them until shortly before they expire."""
 
     def __init__(
         self, *, region: str = "", metadata: str = "", files_first: bool = False, profile: str = "", file: str = "",
         pod_role: Mapping[str, str] = NOTHING,
     ) -> None:  # fmt: skip
-        """``region``: that of the STS to ask. ``metadata``: the address of the metadata service. By default, both come
-        from the environment. ``files_first``: whether files have priority over the role of a container or a machine, as
-        in Amazon's tools. ``profile``, ``file``, ``pod_role``: settings with priority over all else. The last one has
-        variables that EKS usually puts into the environment."""
+        """Configure the credential chain.
+
+        ``region`` selects the STS endpoint, and ``metadata`` is the address of the metadata service; both default to
+        the environment. ``files_first`` gives the shared config files precedence over a container or instance role, as
+        in Amazon's tools. ``profile``, ``file`` and ``pod_role`` override all other sources. ``pod_role`` holds the
+        variables that EKS normally sets in the environment.
+        """
         self._region, self._metadata, self._files_first = region, metadata, files_first
         self._profile, self._file, self._pod_role = profile, file, pod_role
         self._known: Temporary | None = None
 
     async def get(self, clock: Clock, http: BaseHttpClient) -> Credentials | None:
-        """Return None if there are none. Raises ValueError if AWS gives none."""
+        """Return the credentials, or None if there is no source. Raises ValueError if a source fails to provide
+        them.
+        """
         key, secret = os.environ.get("AWS_ACCESS_KEY_ID", ""), os.environ.get("AWS_SECRET_ACCESS_KEY", "")
         if key and secret and not (self._profile or _TOKEN_FILE in self._pod_role):
             return Credentials(key, secret, os.environ.get("AWS_SESSION_TOKEN", ""))
@@ -65,35 +70,42 @@ class OwnCredentials:
         return self._known and self._known[0]
 
     async def _find(self, now: float, http: BaseHttpClient) -> Temporary | None:
-        known = {**os.environ, **self._pod_role} | ({METADATA: self._metadata} if self._metadata else {})
-        if _TOKEN_FILE not in self._pod_role and (self._files_first or not has_role(known)):
-            of_pod = bool(known.get(_TOKEN_FILE))
-            found = await asyncio.to_thread(files.credentials, self._profile, self._file, access_keys=not of_pod)
-            if found is not None:
-                return found, now + _OF_FILE
-        if file := known.get(_TOKEN_FILE):
-            region = self._region or known.get("AWS_REGION") or known.get("AWS_DEFAULT_REGION", "")
-            return await _of_service_account(http, region, await asyncio.to_thread(_text, file), known)
-        if path := known.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"):
+        """Fetch credentials from the first available source: files, web identity, container agent or metadata
+        service.
+        """
+        variables = {**os.environ, **self._pod_role} | ({METADATA: self._metadata} if self._metadata else {})
+        if _TOKEN_FILE not in self._pod_role and (self._files_first or not has_role(variables)):
+            has_web_identity = bool(variables.get(_TOKEN_FILE))
+            credentials = await asyncio.to_thread(
+                files.credentials, self._profile, self._file, access_keys=not has_web_identity
+            )
+            if credentials is not None:
+                return credentials, now + _OF_FILE
+        if file := variables.get(_TOKEN_FILE):
+            region = self._region or variables.get("AWS_REGION") or variables.get("AWS_DEFAULT_REGION", "")
+            return await _of_service_account(http, region, await asyncio.to_thread(_text, file), variables)
+        if path := variables.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"):
             return await _of_container(http, f"{_TASKS}/{path.lstrip('/')}")
-        if url := known.get("AWS_CONTAINER_CREDENTIALS_FULL_URI"):
+        if url := variables.get("AWS_CONTAINER_CREDENTIALS_FULL_URI"):
             return await _of_container(http, url)
-        return await _of_instance(http, known[METADATA]) if known.get(METADATA) else None
+        return await _of_instance(http, variables[METADATA]) if variables.get(METADATA) else None
 
 
 def has_role(variables: Mapping[str, str]) -> bool:
-    """Return whether environment variables name somebody to ask for the credentials of a role."""
+    """Return whether the environment variables name a source of IAM role credentials."""
     uris = (f"AWS_CONTAINER_CREDENTIALS_{kind}_URI" for kind in ("RELATIVE", "FULL"))
     return any(map(variables.get, (_TOKEN_FILE, METADATA, *uris)))
 
 
 async def from_metadata(http: BaseHttpClient, address: str, path: str) -> str:
-    """Read from the metadata service. Its version 2 does not reach into every container, but version 1 may do so.
-    Raises ValueError."""
+    """Read a path from the instance metadata service. Raises ValueError on failure.
+
+    Falls back to IMDSv1 unless that is disabled, because IMDSv2 is not reachable from every container.
+    """
     url = f"{address if '://' in address else f'http://{address}'}".rstrip("/") + "/latest/"
-    older = os.environ.get("AWS_EC2_METADATA_V1_DISABLED", "").lower() != "true"
-    lifetime = {"X-aws-ec2-metadata-token-ttl-seconds": "60"}
-    session = await _ask(http, "PUT", url + "api/token", lifetime, optional=older)
+    allow_v1 = os.environ.get("AWS_EC2_METADATA_V1_DISABLED", "").lower() != "true"
+    ttl_header = {"X-aws-ec2-metadata-token-ttl-seconds": "60"}
+    session = await _ask(http, "PUT", url + "api/token", ttl_header, optional=allow_v1)
     return await _ask(http, "GET", url + path, {"X-aws-ec2-metadata-token": session} if session else {})
 
 
@@ -101,7 +113,10 @@ async def _ask(
     http: BaseHttpClient, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None, *,
     optional: bool = False,
 ) -> str:  # fmt: skip
-    """Return the text of an answer. ``optional``: whether it is empty if there is none. Raises ValueError."""
+    """Send a request and return the response body as text.
+
+    On failure, raises ValueError, or returns an empty string if the request is ``optional``.
+    """
     try:
         seconds = _OPTIONAL_SECONDS if optional else DEFAULT_TIMEOUT_SECONDS
         response = await http.request(method, url, headers=headers, body=body, timeout=seconds)
@@ -116,6 +131,7 @@ async def _ask(
 
 
 async def _of_service_account(http: BaseHttpClient, region: str, token: str, variables: Mapping[str, str]) -> Temporary:
+    """Exchange a service account token for role credentials with ``AssumeRoleWithWebIdentity``."""
     form = {
         "Action": "AssumeRoleWithWebIdentity",
         "Version": "2011-06-15",
@@ -125,21 +141,22 @@ async def _of_service_account(http: BaseHttpClient, region: str, token: str, var
     }
     headers = {"Accept": "application/json", "Content-Type": "application/x-www-form-urlencoded"}
     url = os.environ.get("AWS_ENDPOINT_URL_STS") or f"https://{sts_host(region)}"
-    answer = await _ask(http, "POST", url, headers, urlencode(form).encode())
-    return _temporary(answer, "AssumeRoleWithWebIdentityResponse", "AssumeRoleWithWebIdentityResult", "Credentials")
+    response = await _ask(http, "POST", url, headers, urlencode(form).encode())
+    return _temporary(response, "AssumeRoleWithWebIdentityResponse", "AssumeRoleWithWebIdentityResult", "Credentials")
 
 
 async def _of_container(http: BaseHttpClient, url: str) -> Temporary:
-    """The credentials of a pod or a task."""
+    """Fetch the credentials of an EKS pod or ECS task from the container credentials endpoint."""
     file = os.environ.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
     token = await asyncio.to_thread(_text, file) if file else os.environ.get("AWS_CONTAINER_AUTHORIZATION_TOKEN", "")
     return _temporary(await _ask(http, "GET", url, {"Authorization": token} if token else {}))
 
 
 async def _of_instance(http: BaseHttpClient, metadata: str) -> Temporary:
-    place = "meta-data/iam/security-credentials/"
-    role = (await from_metadata(http, metadata, place)).strip().partition("\n")[0]
-    return _temporary(await from_metadata(http, metadata, place + quote(role)))
+    """Fetch the credentials of the EC2 instance's role from the metadata service."""
+    path = "meta-data/iam/security-credentials/"
+    role = (await from_metadata(http, metadata, path)).strip().partition("\n")[0]
+    return _temporary(await from_metadata(http, metadata, path + quote(role)))
 
 
 def _text(file: str) -> str:
@@ -149,17 +166,19 @@ def _text(file: str) -> str:
         raise ValueError(f"the token for AWS cannot be read: {error}") from None
 
 
-def _temporary(answer: str, *path: str) -> Temporary:
-    """The credentials in an answer, which are in the object at ``path``. Other servers with an STS, such as MinIO,
-    answer only in XML."""
+def _temporary(response: str, *path: str) -> Temporary:
+    """Parse the credentials in the JSON object at ``path``, and return them with the time to refresh them.
+
+    XML is accepted too, since other STS implementations, such as MinIO, return nothing else.
+    """
     try:
-        found: Any = dict(_XML.findall(answer)) or json.loads(answer)
-        for name in path if "AccessKeyId" not in found else ():
-            found = found[name]
+        fields: Any = dict(_XML.findall(response)) or json.loads(response)
+        for name in path if "AccessKeyId" not in fields else ():
+            fields = fields[name]
         credentials = Credentials(
-            found["AccessKeyId"], found["SecretAccessKey"], found.get("Token") or found["SessionToken"]
+            fields["AccessKeyId"], fields["SecretAccessKey"], fields.get("Token") or fields["SessionToken"]
         )
-        expires = found.get("Expiration") or 0.0  # STS answers with a number, and the others with a text
+        expires = fields.get("Expiration") or 0.0  # STS returns a number, and the other sources a string.
         return credentials, (parse_rfc3339(expires) if isinstance(expires, str) else float(expires)) - _RESERVE
     except (ValueError, KeyError, TypeError, AttributeError):
         raise ValueError("the answer of AWS has no credentials") from None

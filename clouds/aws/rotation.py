@@ -1,5 +1,4 @@
-"""Engines and auth methods that ask AWS with an access key in their configuration, and rotate it:
-``config/rotate-root``, or on schedule."""
+"""Rotates the root access key of an AWS mount, on request (``config/rotate-root``) or on a schedule."""
 
 from __future__ import annotations
 
@@ -22,6 +21,8 @@ from .api import AwsApi, C
 
 
 class AwsRoot(RotatedSecret[C]):
+    """Base class of secrets engines and auth methods that call AWS with a configured, rotatable access key."""
+
     secret = ("access_key", "secret_key")
 
     def __init__(self, context: Context) -> None:
@@ -34,7 +35,7 @@ class AwsRoot(RotatedSecret[C]):
         await self._http.close()
 
     async def api(self, storage: ReadView) -> AwsApi[C]:
-        """Return the client for AWS. It is reused until the configuration changes."""
+        """Return the AWS client, which is cached until the configuration changes."""
         config: Any = await self.config(storage) or self.record()
         if self._api is None or self._api.config != config:
             self._api = self._client(config)
@@ -45,13 +46,15 @@ class AwsRoot(RotatedSecret[C]):
 
     @update("config/rotate-root", external=True)
     async def rotate(self, req: Request, p: NoParams) -> Response:
-        """Replace access_key and secret_key by new ones that only this server knows. They are used as soon as AWS
-        accepts them. Then the old ones are deleted."""
+        """Rotate access_key and secret_key to a new key that only this server knows.
+
+        The new key is used as soon as AWS accepts it, and the old key is then deleted.
+        """
         key = await self.rotate_secret()
         return Response({"access_key": key}, warnings=["The old access key is used for another minute."])
 
     async def rotate_secret(self) -> str:
-        """Return the id of the new key."""
+        """Create a new access key, store it as pending, and return its ID."""
         async with self._rotating:
             config = await self.system.transact(self.to_rotate)
             api = self._client(config)
@@ -59,25 +62,27 @@ class AwsRoot(RotatedSecret[C]):
             if list(await access_keys(api, user)) != [config.access_key]:
                 raise InvalidRequest(f"access_key must be the only access key of the user {user}: delete the other one")
             async with self.system.intend("rotation", {"user": user}) as intent:
-                made = await create_access_key(api, user)
-                pending = {"user": user, "old": config.access_key, "new": made.key_id, "secret": made.secret}
+                new_key = await create_access_key(api, user)
+                pending = {"user": user, "old": config.access_key, "new": new_key.key_id, "secret": new_key.secret}
                 await self.store_new(config, pending, intent)
-        return made.key_id
+        return new_key.key_id
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
-        """Delete a new access key that was not stored."""
+        """Recover from an interrupted rotation by deleting the access key that was created but not stored."""
         async with self._rotating:
             config = await self.config(req.storage)
-            if config is None:  # nobody can delete it any more
+            if config is None:  # There are no credentials left to delete it with.
                 return
-            await self.check_no_rotation(req.storage)  # its new key must stay
+            await self.check_no_rotation(req.storage)  # The new key of a pending rotation must not be deleted.
             api, user = await self.api(req.storage), intent.details["user"]
-            if config.access_key in await access_keys(api, user):  # otherwise, it is another user by now
+            # Otherwise the configuration now belongs to another IAM user.
+            if config.access_key in await access_keys(api, user):
                 await delete_unknown_keys(api, user, {config.access_key}, intent.time)
 
     def with_new_secret(self, config: C, pending: Mapping[str, Any]) -> C | None:
-        if config.access_key == pending["old"] and "secret" in pending:  # earlier versions have stored it right away
+        # Earlier versions stored the new key in the configuration immediately.
+        if config.access_key == pending["old"] and "secret" in pending:
             return replace(config, access_key=pending["new"], secret_key=pending["secret"])
         return config if config.access_key == pending["new"] else None
 

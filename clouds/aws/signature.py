@@ -23,6 +23,7 @@ class Credentials:
 
 
 def query_string(query: Mapping[str, str]) -> str:
+    """Return the canonical query string: sorted and percent-encoded."""
     return "&".join(f"{quote(name, safe='')}={quote(value, safe='')}" for name, value in sorted(query.items()))
 
 
@@ -37,23 +38,28 @@ def signed(
     digest: str,
     service: str = "s3",
 ) -> dict[str, str]:
-    """Sign a request. Returns ``headers``, which must include the host, with those for the signature. ``path`` is not
-    encoded. ``digest`` is the SHA-256 of the body in hex. ``now`` is in seconds since the epoch."""
+    """Sign a request, and return ``headers`` together with the signature headers.
+
+    ``headers`` must include the host, and ``path`` must not be percent-encoded. ``digest`` is the hex SHA-256 of the
+    body, and ``now`` is a Unix time.
+    """
     time = datetime.fromtimestamp(now, UTC).strftime("%Y%m%dT%H%M%SZ")
-    sent = {name.lower(): value.strip() for name, value in headers.items()}
-    sent |= {"x-amz-content-sha256": digest, "x-amz-date": time}
+    all_headers = {name.lower(): value.strip() for name, value in headers.items()}
+    all_headers |= {"x-amz-content-sha256": digest, "x-amz-date": time}
     if credentials.session:
-        sent["x-amz-security-token"] = credentials.session
-    names = ";".join(sorted(sent))
-    lines = "".join(f"{name}:{sent[name]}\n" for name in sorted(sent))
-    request = "\n".join([method, quote(path), query_string(query), lines, names, digest])
+        all_headers["x-amz-security-token"] = credentials.session
+    names = ";".join(sorted(all_headers))
+    lines = "".join(f"{name}:{all_headers[name]}\n" for name in sorted(all_headers))
+    canonical_request = "\n".join([method, quote(path), query_string(query), lines, names, digest])
     scope = f"{time[:8]}/{region}/{service}/aws4_request"
-    text = "\n".join(["AWS4-HMAC-SHA256", time, scope, hashlib.sha256(request.encode()).hexdigest()])
+    string_to_sign = "\n".join(
+        ["AWS4-HMAC-SHA256", time, scope, hashlib.sha256(canonical_request.encode()).hexdigest()]
+    )
     key = f"AWS4{credentials.secret}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")
-    signature = hmac.new(key, text.encode(), "sha256").hexdigest()
-    sent["authorization"] = (
+    signature = hmac.new(key, string_to_sign.encode(), "sha256").hexdigest()
+    all_headers["authorization"] = (
         f"AWS4-HMAC-SHA256 Credential={credentials.key_id}/{scope}, SignedHeaders={names}, Signature={signature}"
     )
-    return sent
+    return all_headers

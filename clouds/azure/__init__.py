@@ -1,6 +1,6 @@
-"""Requests to Azure, for everything that talks to it.
+"""The shared Azure client.
 
-``api`` calls the Resource Manager, Microsoft Graph and key vaults, with the settings in ``config`` or the ``identity``
-of this pod or machine. ``rotation`` replaces the secret in these settings, and ``applications`` manages the
-applications of a directory and their secrets. Microsoft's host names are in ``../azure_hosts.py``.
+``api`` calls Resource Manager, Microsoft Graph and Key Vault, using the settings in ``config`` or the managed
+``identity`` of this pod or machine. ``rotation`` rotates the configured client secret, and ``applications`` manages
+Entra ID applications and their secrets. Microsoft's host names are in ``../azure_hosts.py``.
 """

@@ -1,4 +1,4 @@
-"""Requests to Azure's APIs: the Resource Manager, and Microsoft Graph for the directory (Entra ID)."""
+"""A client for Azure Resource Manager and Microsoft Graph (Entra ID)."""
 
 from __future__ import annotations
 
@@ -20,31 +20,39 @@ from .config import AzureAccess
 _RESERVE = 60
 _PAGES = 20
 _LONGEST_NAME = 260
-_BUSY = b"Directory_ConcurrencyViolation"  # the directory refuses a change because of others at the same time
+_BUSY = b"Directory_ConcurrencyViolation"  # Entra ID rejected a change because of concurrent changes.
 
 
 class AzureClient:
-    """A client with the identity in ``access``, which is complete."""
+    """An Azure API client that authenticates with the settings in ``access``, which must have their defaults filled
+    in.
+    """
 
     def __init__(
         self, access: AzureAccess, clock: Clock, client: BaseHttpClient, *, server_credentials: Permission,
         metadata: str = "", service: str = "Azure", explains: bool = False,
     ) -> None:  # fmt: skip
-        """``server_credentials``: whether the server's own credentials may be used. ``metadata``: the URL of the
-        metadata service, if the environment names none; by default, nobody asks there. ``service``, ``explains``: see
-        json_api.ask. Explanations can name objects of the directory."""
+        """Create a client.
+
+        ``server_credentials`` controls whether the server's ambient credentials may be used. ``metadata`` is the URL of
+        the metadata service if the environment names none; by default it is not queried. ``service`` and ``explains``
+        are passed to ``json_api``. Note that Azure's error details can name directory objects.
+        """
         self.access, self._clock, self._client = access, clock, client
         self._may_use_own, self._metadata = server_credentials, metadata
         self._service, self._explains = service, explains
-        self._tokens: dict[str, tuple[str, float]] = {}  # by their audience
+        self._tokens: dict[str, tuple[str, float]] = {}  # Access tokens and their refresh times, by audience.
 
     async def ask(
         self, method: str, api: str, path: str, query: Mapping[str, str] = NOTHING,
         body: Mapping[str, Any] | None = None, *, audience: str = "", seconds: float = DEFAULT_TIMEOUT_SECONDS,
         **retries: Any,
     ) -> dict[str, Any]:  # fmt: skip
-        """Send a request to the API at the URL ``api``. ``audience``: for whom the access token is, if not for the API.
-        ``retries``: further arguments for ApiRetries. Raises ApiError, and InvalidRequest."""
+        """Send an authenticated request to the API at the URL ``api``, and return the JSON response.
+
+        ``audience`` is the audience of the access token, by default ``api``. ``retries`` are extra arguments for
+        ApiRetries. Raises ApiError or InvalidRequest on failure.
+        """
         parts = path.strip("/").split("/")
         if not all(part.strip(".") and part.isprintable() and len(part) <= _LONGEST_NAME for part in parts):
             raise InvalidRequest("a name of an Azure resource has other characters")
@@ -64,56 +72,59 @@ class AzureClient:
         )  # fmt: skip
 
     async def each(self, api: str, path: str, query: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
-        """Yield the objects of a list, whose pages refer to each other. Raises ApiError."""
+        """Yield the items of a paginated list, following its next-page links. Raises ApiError on failure."""
         for _ in range(_PAGES):
-            found = await self.ask("GET", api, path, query)
-            for each in found.get("value", ()):
-                yield each
-            if not (page := found.get("nextLink") or found.get("@odata.nextLink")):
+            response = await self.ask("GET", api, path, query)
+            for item in response.get("value", ()):
+                yield item
+            if not (next_link := response.get("nextLink") or response.get("@odata.nextLink")):
                 return
-            query = dict(parse_qsl(urlsplit(page).query))
+            query = dict(parse_qsl(urlsplit(next_link).query))
 
     async def _token(self, api: str, audience: str) -> str:
-        """Return an access token for an API. It is reused until shortly before it expires."""
-        token, ends = self._tokens.get(audience, ("", 0.0))
-        if ends > self._clock.time():
+        """Return an access token for an API. It is cached until shortly before it expires."""
+        token, refresh_at = self._tokens.get(audience, ("", 0.0))
+        if refresh_at > self._clock.time():
             return token
         try:
-            answer = await self._new_token(api, audience)
+            response = await self._new_token(api, audience)
         except json_api.ApiError as error:
             raise json_api.NoToken("Azure", error) from None
-        token, lifetime = json_api.access_token("Azure", answer)
+        token, lifetime = json_api.access_token("Azure", response)
         self._tokens[audience] = token, self._clock.time() + lifetime - _RESERVE
         return token
 
     async def _new_token(self, api: str, audience: str) -> Mapping[str, Any]:
-        """Request a token as the application in the settings, or with the server's own credentials."""
+        """Request an access token as the configured application, or else with the server's ambient credentials."""
         access, scope = self.access, f"{audience}/.default"
         if access.client_secret:
             return await self.token_of(access.client_id, {"client_secret": access.client_secret}, scope)
         secret = os.environ.get("AZURE_CLIENT_SECRET", "")
         is_application = access.client_id and (secret or "AZURE_FEDERATED_TOKEN_FILE" in os.environ)
-        named = os.environ.get("AZURE_POD_IDENTITY_AUTHORITY_HOST")
-        metadata, alone = named or self._metadata, not (named or is_application)
-        needs_library = alone and await asyncio.to_thread(identity.needs_library, metadata)
+        env_metadata = os.environ.get("AZURE_POD_IDENTITY_AUTHORITY_HOST")
+        metadata, uses_host_identity = env_metadata or self._metadata, not (env_metadata or is_application)
+        needs_library = uses_host_identity and await asyncio.to_thread(identity.needs_library, metadata)
         if not (is_application or metadata or needs_library):
             raise InvalidRequest("there are no credentials for Azure: set client_id and client_secret in config")
         check_recipients("Azure", access.login_endpoint, api, allowed=self._may_use_own)
         if is_application:
-            proof = {"client_secret": secret} if secret else await asyncio.to_thread(identity.assertion)
-            return await self.token_of(access.client_id, proof, scope)
+            credential = {"client_secret": secret} if secret else await asyncio.to_thread(identity.assertion)
+            return await self.token_of(access.client_id, credential, scope)
         if needs_library:
             return await asyncio.to_thread(identity.ask_library, audience, access.client_id)
         # learn.microsoft.com/entra/identity/managed-identities-azure-resources/how-to-use-vm-token
         query = {"api-version": "2018-02-01", "resource": audience}
-        if access.client_id:  # it selects one of several identities
+        if access.client_id:  # Selects one of several user-assigned identities.
             query["client_id"] = access.client_id
         url = f"{metadata.rstrip('/')}/metadata/identity/oauth2/token?{urlencode(query)}"
         return await self._send("GET", url, headers={"Metadata": "true"})
 
-    async def token_of(self, client_id: str, proof: Mapping[str, str], scope: str) -> Mapping[str, Any]:
-        """Request a token as an application. ``proof``: its ``client_secret``, or an assertion. Raises ApiError."""
+    async def token_of(self, client_id: str, credential: Mapping[str, str], scope: str) -> Mapping[str, Any]:
+        """Request an access token with the client credentials grant. Raises ApiError on failure.
+
+        ``credential`` holds the form fields of the client secret or client assertion.
+        """
         fields = {"grant_type": "client_credentials", "client_id": client_id, "scope": scope}
         url = f"{self.access.login_endpoint}/{quote(self.access.tenant_id, safe='')}/oauth2/v2.0/token"
-        form = urlencode({**fields, **proof}).encode()
+        form = urlencode({**fields, **credential}).encode()
         return await self._send("POST", url, form=form)

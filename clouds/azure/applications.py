@@ -1,5 +1,7 @@
-"""Applications in a directory of Azure (Entra ID), and their secrets (learn.microsoft.com/graph/api/resources/
-application)."""
+"""Manages Entra ID applications and their client secrets.
+
+See learn.microsoft.com/graph/api/resources/application.
+"""
 
 from __future__ import annotations
 
@@ -13,37 +15,42 @@ from ...framework.records import dataclass
 from .api import AzureClient
 
 MISSING = b"Request_ResourceNotFound"
-"""What the directory answers about an object that it does not know."""
+"""The error code that Microsoft Graph returns for an unknown object."""
 
 
 @dataclass(frozen=True, slots=True)
 class Secret:
-    """A new secret of an application. ``key_id``: Azure's id of it."""
+    """A newly created client secret. ``key_id`` is its ID in Azure."""
 
     key_id: str
     text: str
 
 
 def unique_name() -> str:
-    """Return a name for a new object, by which it can be found if nobody learns its id."""
+    """Return a unique name for a new object, so that it can be found even if the response with its ID is lost."""
     return f"vault-{uuid.uuid4()}"
 
 
 class Applications:
-    """The applications that the identity of ``azure`` may see. ``id`` is an object id, and not the client id."""
+    """The applications visible to the identity of ``azure``. ``id`` parameters are object IDs, not client IDs."""
 
     def __init__(self, azure: AzureClient) -> None:
         self._azure, self._api = azure, azure.access.graph_endpoint
 
     async def named(self, field: str, value: str) -> Mapping[str, Any] | None:
-        """Return the application with this ``appId`` or ``displayName``. Raises ApiError."""
+        """Return the application whose ``field`` (``appId`` or ``displayName``) equals ``value``, or None.
+
+        Raises ApiError on failure.
+        """
         quoted = value.replace("'", "''")
-        async for found in self._azure.each(self._api, "/v1.0/applications", {"$filter": f"{field} eq '{quoted}'"}):
-            return found
+        async for application in self._azure.each(
+            self._api, "/v1.0/applications", {"$filter": f"{field} eq '{quoted}'"}
+        ):
+            return application
         return None
 
     async def get(self, id: str) -> Mapping[str, Any] | None:
-        """Return an application, or None if Azure does not know it. Raises ApiError."""
+        """Return an application, or None if it does not exist. Raises ApiError on failure."""
         try:
             return await self._azure.ask("GET", self._api, f"/v1.0/applications/{id}")
         except ApiError as error:
@@ -51,38 +58,42 @@ class Applications:
                 return None
             raise
 
-    async def add_secret(self, id: str, name: str, ends: float, starts: float = 0.0) -> Secret:
-        """Let Azure create a secret. It may take a minute until all of Azure accepts it. ``starts`` and ``ends``: from
-        when to when it is valid, in seconds since the epoch; 0: now. Raises ApiError."""
-        credential = {"displayName": name, "endDateTime": rfc3339(int(ends))}
-        if starts:
-            credential["startDateTime"] = rfc3339(int(starts))
-        made = await self._azure.ask(
+    async def add_secret(self, id: str, name: str, expires_at: float, starts_at: float = 0.0) -> Secret:
+        """Create a client secret. It can take a minute to propagate through Azure.
+
+        ``starts_at`` and ``expires_at`` are Unix times, and a ``starts_at`` of 0 means now. Raises ApiError on failure.
+        """
+        credential = {"displayName": name, "endDateTime": rfc3339(int(expires_at))}
+        if starts_at:
+            credential["startDateTime"] = rfc3339(int(starts_at))
+        response = await self._azure.ask(
             "POST", self._api, f"/v1.0/applications/{id}/addPassword", body={"passwordCredential": credential},
             repeatable=False, temporary=(MISSING,),
         )  # fmt: skip
-        if not (made.get("secretText") and made.get("keyId")):
+        if not (response.get("secretText") and response.get("keyId")):
             raise ApiError("Azure has created no secret")
-        return Secret(made["keyId"], made["secretText"])
+        return Secret(response["keyId"], response["secretText"])
 
     async def remove_secret(self, id: str, key_id: str) -> None:
-        """Remove a secret, which need not exist any more. Raises ApiError."""
+        """Remove a client secret if it still exists. Raises ApiError on failure."""
         try:
             await self._azure.ask("POST", self._api, f"/v1.0/applications/{id}/removePassword", body={"keyId": key_id})
         except ApiError as error:
             if error.answered not in (400, 404):
                 raise
-            if any(each.get("keyId") == key_id for each in secrets_of(await self.get(id) or {})):
+            if any(credential.get("keyId") == key_id for credential in secrets_of(await self.get(id) or {})):
                 raise
 
     async def remove_secret_named(self, id: str, name: str) -> None:
-        """Remove the secret with this unique name, if there is one. After a repeated request, there can be several.
-        Raises ApiError."""
-        for each in secrets_of(await self.get(id) or {}):
-            if each.get("displayName") == name:
-                await self.remove_secret(id, each["keyId"])
+        """Remove all client secrets with this display name; a retried request can have created several.
+
+        Raises ApiError on failure.
+        """
+        for credential in secrets_of(await self.get(id) or {}):
+            if credential.get("displayName") == name:
+                await self.remove_secret(id, credential["keyId"])
 
 
 def secrets_of(application: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Return what an application says about its secrets. Only their first characters are shown."""
+    """Return the metadata of an application's client secrets, which includes only the first characters of each."""
     return application.get("passwordCredentials") or []

@@ -1,4 +1,4 @@
-"""How to reach Azure, and as whom: the settings that the auth method and the secrets engine have in common."""
+"""The Azure endpoints and credentials that the auth method and the secrets engine share."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from ..azure_hosts import cloud
 
 _ENDPOINTS = ("login_endpoint", "management_endpoint", "graph_endpoint")
 _ENVIRONMENT = {"tenant_id": "AZURE_TENANT_ID", "environment": "AZURE_ENVIRONMENT", "client_id": "AZURE_CLIENT_ID"}
-"""Variables of the server's environment that stand for missing settings."""
+"""The environment variables that provide defaults for missing settings."""
 
 HALF_A_YEAR = 4380 * 3600
 
 
 @dataclass(frozen=True, slots=True)
 class AzureAccess(AutomatedRotation):
-    """The settings as stored. In those that ``complete`` returns, nothing that Azure needs is missing."""
+    """The stored Azure connection settings. ``with_defaults`` fills in the missing ones."""
 
     tenant_id: Annotated[str, Field("Id of the tenant (directory).")] = ""
     environment: Annotated[str, Field("AzurePublicCloud (default), AzureUSGovernmentCloud or AzureChinaCloud.")] = ""
@@ -37,13 +37,13 @@ class AzureAccess(AutomatedRotation):
     login_endpoint: Annotated[str, Field("URL of Microsoft's identity platform, instead of that of the cloud.")] = ""
     management_endpoint: Annotated[str, Field("URL of the Resource Manager, instead of that of the cloud.")] = ""
     graph_endpoint: Annotated[str, Field("URL of Microsoft Graph, instead of that of the cloud.")] = ""
-    client_secret_key_id: str = ""  # Azure's id of the secret, known after a rotation
-    client_secret_ends: float = 0.0  # when it expires, in seconds since the epoch; 0: unknown
+    client_secret_key_id: str = ""  # Azure's ID of the secret, known after a rotation.
+    client_secret_ends: float = 0.0  # Unix time at which the secret expires, or 0 if unknown.
 
     def written(self, p: Params, now: float) -> Self:
-        """Return the settings with the changes in a request. Raises InvalidRequest."""
-        given = {name: getattr(p, name) for name in p.given & self.specs().keys()}
-        settings = replace(self, **given_schedule(given))
+        """Return the settings with a request's changes applied. Raises InvalidRequest if the result is invalid."""
+        updates = {name: getattr(p, name) for name in p.given & self.specs().keys()}
+        settings = replace(self, **given_schedule(updates))
         settings.check()
         for name in _ENDPOINTS:
             if url := getattr(settings, name):
@@ -54,26 +54,29 @@ class AzureAccess(AutomatedRotation):
         return settings.scheduled(self, now)
 
     def moved(self, old: Self, p: Params) -> list[str]:
-        """Return the warning if a request has changed where the stored secret of ``old`` is sent."""
-        moved = old.client_secret and self.login_endpoint != old.login_endpoint
-        return still_sent(p, "login_endpoint", "client_secret") if moved else []
+        """Return a warning if an update from ``old`` has changed where the stored client secret is sent."""
+        changed = old.client_secret and self.login_endpoint != old.login_endpoint
+        return still_sent(p, "login_endpoint", "client_secret") if changed else []
 
     @property
     def retries(self) -> Mapping[str, Any]:
-        """Arguments for ApiRetries."""
+        """Keyword arguments for ApiRetries."""
         return NOTHING
 
     def complete(self) -> Self:
-        """Return the settings with what the environment and the cloud add. Raises InvalidRequest."""
-        given: dict[str, Any] = {
+        """Return the settings with missing values taken from the environment and from the cloud's default endpoints.
+
+        Raises InvalidRequest if there is no tenant ID or the cloud is unknown.
+        """
+        values: dict[str, Any] = {
             name: getattr(self, name) or os.environ.get(variable, "") for name, variable in _ENVIRONMENT.items()
         }
-        if not given["tenant_id"]:
+        if not values["tenant_id"]:
             raise InvalidRequest("tenant_id is required")
-        usual = cloud(given["environment"])
+        hosts = cloud(values["environment"])
         login = "" if self.client_secret else os.environ.get("AZURE_AUTHORITY_HOST", "")
-        own = login or f"https://{usual.login}", f"https://{usual.management}", f"https://{usual.graph}"
+        default_urls = login or f"https://{hosts.login}", f"https://{hosts.management}", f"https://{hosts.graph}"
         urls: dict[str, Any] = {
-            name: (getattr(self, name) or url).rstrip("/") for name, url in zip(_ENDPOINTS, own, strict=True)
+            name: (getattr(self, name) or url).rstrip("/") for name, url in zip(_ENDPOINTS, default_urls, strict=True)
         }
-        return replace(self, **given, **urls)
+        return replace(self, **values, **urls)

@@ -1,4 +1,4 @@
-"""The identity that Azure gives to this pod or machine, and how it gets access tokens."""
+"""Obtains credentials for the workload identity or managed identity of this pod or machine."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ METADATA = "http://169.254.169.254"
 """The metadata service of a virtual machine."""
 
 _OTHERS = ("IDENTITY_ENDPOINT", "MSI_ENDPOINT")
-"""Variables of App Service, Service Fabric, Machine Learning and Azure Arc, which all have ways of their own."""
-_ARC = Path("/opt/azcmagent/bin/himds")  # on a machine that belongs to Azure Arc, whatever its environment says
+"""Variables set by App Service, Service Fabric, Machine Learning and Azure Arc, which each have their own protocol."""
+_ARC = Path("/opt/azcmagent/bin/himds")  # Exists on Azure Arc machines, regardless of their environment.
 
 
 def assertion() -> dict[str, str]:
-    """Return the parameters that prove the identity of the pod to Azure (Azure Workload Identity). Raises
-    InvalidRequest."""
+    """Return the client assertion parameters for the pod's Azure Workload Identity.
+
+    Raises InvalidRequest if the federated token file cannot be read.
+    """
     try:
         token = Path(os.environ.get("AZURE_FEDERATED_TOKEN_FILE", "")).read_text()
     except (OSError, UnicodeDecodeError):
@@ -32,12 +34,15 @@ def assertion() -> dict[str, str]:
 
 
 def needs_library(metadata: str) -> bool:
-    """Return whether only Microsoft's library knows how to get a token. ``metadata``: see AzureClient."""
+    """Return whether this host's managed identity can only be used through MSAL. See AzureClient for ``metadata``."""
     return any(map(os.environ.get, _OTHERS)) or bool(metadata and _ARC.exists())
 
 
 def ask_library(audience: str, client_id: str) -> Mapping[str, Any]:
-    """Let the library request a token. ``client_id`` selects one of several identities. Raises InvalidRequest."""
+    """Request a managed identity token with MSAL. ``client_id`` selects a user-assigned identity.
+
+    Raises InvalidRequest on failure.
+    """
     with extra("azurekeyvault", "the managed identity of this machine"):
         import msal
         from requests import Session
@@ -45,9 +50,9 @@ def ask_library(audience: str, client_id: str) -> Mapping[str, Any]:
     try:
         with Session() as session:
             client = msal.ManagedIdentityClient(identity, http_client=session)
-            answer: Mapping[str, Any] = client.acquire_token_for_client(resource=audience)
+            response: Mapping[str, Any] = client.acquire_token_for_client(resource=audience)
     except (OSError, ValueError) as error:
         raise InvalidRequest(f"Azure's credentials cannot be used: {error}") from None
-    if "error" in answer:
-        raise InvalidRequest(f"Azure's credentials cannot be used: {answer.get('error_description')}")
-    return answer
+    if "error" in response:
+        raise InvalidRequest(f"Azure's credentials cannot be used: {response.get('error_description')}")
+    return response

@@ -1,4 +1,4 @@
-"""Rotation of ``client_secret``, the secret of the application in the configuration: ``rotate-root``, or in time."""
+"""Rotates the configured application's ``client_secret``, on request (``rotate-root``) or on a schedule."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SEVERAL = (
 
 
 class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
-    """Base class of engines and auth methods that ask Azure as an application."""
+    """Base class of secrets engines and auth methods that call Azure as an application with a rotatable secret."""
 
     secret = ("client_id", "client_secret")
 
@@ -40,36 +40,43 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         await self._http.close()
 
     def azure_as(self, config: A, *, explains: bool = True) -> AzureClient:
-        """Return a client for Azure. ``explains``: see there. Raises InvalidRequest."""
-        own = self.context.server_credentials
-        return AzureClient(config.complete(), self.clock, self._http, server_credentials=own, explains=explains)
+        """Create an Azure client for a configuration. See AzureClient for ``explains``.
+
+        Raises InvalidRequest if the configuration is incomplete.
+        """
+        allowed = self.context.server_credentials
+        return AzureClient(config.complete(), self.clock, self._http, server_credentials=allowed, explains=explains)
 
     @update("rotate-root", external=True)
     async def rotate_root(self, req: Request, p: NoParams) -> Response | None:
-        """Replace client_secret by a new one that only this server knows. It is used after a minute."""
+        """Rotate client_secret to a new secret that only this server knows. It takes effect after a minute."""
         warnings = await self.rotate_secret()
         return Response(warnings=warnings) if warnings else None
 
     async def rotate_secret(self) -> list[str]:
-        """Return warnings."""
+        """Create a new client secret and store it as pending. Return a warning if the old one cannot be identified."""
         config = await self.system.transact(self.to_rotate)
         applications = Applications(self.azure_as(config))
         application = await _own(applications, config)
         old = _used(application, config)
-        name, ends = unique_name(), self.clock.time() + (config.root_password_ttl or HALF_A_YEAR)
+        name, expires_at = unique_name(), self.clock.time() + (config.root_password_ttl or HALF_A_YEAR)
         async with self.system.intend("rotation", {"name": name}) as intent:
-            secret = await applications.add_secret(application["id"], name, ends)
+            secret = await applications.add_secret(application["id"], name, expires_at)
             pending = {
-                "client_id": config.client_id, "secret": secret.text, "key_id": secret.key_id, "ends": ends, "old": old,
-            }  # fmt: skip
+                "client_id": config.client_id,
+                "secret": secret.text,
+                "key_id": secret.key_id,
+                "ends": expires_at,
+                "old": old,
+            }
             await self.store_new(config, pending, intent)
         return [] if old else [_SEVERAL]
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
-        """Delete a new secret that was not stored."""
+        """Recover from an interrupted rotation by deleting the secret that was created but not stored."""
         config = await self.config(req.storage)
-        if config is None:  # nobody can delete it any more
+        if config is None:  # There are no credentials left to delete it with.
             return
         applications = Applications(self.azure_as(config))
         application = await _own(applications, config)
@@ -78,8 +85,11 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
     def with_new_secret(self, config: A, pending: Mapping[str, Any]) -> A | None:
         if config.client_id != pending["client_id"]:
             return None
-        key_id, ends = pending.get("key_id", ""), pending.get("ends", 0.0)  # earlier versions have not stored them
-        return replace(config, client_secret=pending["secret"], client_secret_key_id=key_id, client_secret_ends=ends)
+        # Earlier versions did not store these fields.
+        key_id, expires_at = pending.get("key_id", ""), pending.get("ends", 0.0)
+        return replace(
+            config, client_secret=pending["secret"], client_secret_key_id=key_id, client_secret_ends=expires_at
+        )
 
     async def delete_old_secret(self, config: A, pending: Mapping[str, Any]) -> None:
         applications = Applications(self.azure_as(config))
@@ -89,17 +99,19 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
 
 
 async def _own(applications: Applications, config: AzureAccess) -> Mapping[str, Any]:
-    """Return the application in the configuration. Raises InvalidRequest."""
-    found = await applications.named("appId", config.client_id)
-    if found is None:
+    """Look up the application with the configured ``client_id``. Raises InvalidRequest if it does not exist."""
+    application = await applications.named("appId", config.client_id)
+    if application is None:
         raise InvalidRequest("Azure does not know the application in client_id")
-    return found
+    return application
 
 
 def _used(application: Mapping[str, Any], config: AzureAccess) -> list[str]:
-    """Return the id of the secret in the configuration. The list is empty if several could be it."""
-    known = secrets_of(application)
-    if any(each["keyId"] == config.client_secret_key_id for each in known):
+    """Return the key ID of the configured secret as a list of one element, or an empty list if it is ambiguous."""
+    credentials = secrets_of(application)
+    if any(credential["keyId"] == config.client_secret_key_id for credential in credentials):
         return [config.client_secret_key_id]
-    found = [each["keyId"] for each in known if each.get("hint") == config.client_secret[:3]]
-    return found if len(found) == 1 else []
+    candidates = [
+        credential["keyId"] for credential in credentials if credential.get("hint") == config.client_secret[:3]
+    ]
+    return candidates if len(candidates) == 1 else []

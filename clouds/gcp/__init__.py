@@ -1,5 +1,5 @@
-"""Requests to Google Cloud, for everything that talks to it.
+"""The shared Google Cloud client.
 
-``api`` asks its services with the settings in ``config``, whose key ``rotation`` replaces. ``keys`` has those of
-service accounts.
+``api`` calls Google's services with the settings in ``config``, whose key ``rotation`` rotates. ``keys`` manages
+service account keys.
 """

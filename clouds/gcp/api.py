@@ -1,6 +1,6 @@
-"""Requests to the services of Google Cloud.
+"""A client for Google Cloud APIs.
 
-An access token is requested with the key in the configuration, or with the server's own credentials.
+It obtains access tokens with the configured service account key, or with the server's ambient credentials.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ from .config import TOKENS, GoogleConfig, parse_key
 
 _SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
-_LIFETIME, _RESERVE = 3600, 60  # of an access token, in seconds
-_OF_LIBRARY = 300  # for how long an access token of Google's library is used, whatever its kind
+_LIFETIME, _RESERVE = 3600, 60
+_OF_LIBRARY = 300  # Assumed lifetime of any access token from google-auth.
 _ACCOUNT = "service_account"
 _UNKNOWN_YET = (b"NOT_FOUND", b"gserviceaccount.com does not exist", b"invalid_grant")
-"""Answers to requests about an account or a key that was created a moment ago. Google may not know it everywhere for a
-minute (cloud.google.com/iam/docs/service-accounts-create)."""
-_FRESH_SECONDS, _FRESH_REPETITIONS = 40.0, 20  # for such requests
+"""Errors for requests about a newly created account or key, which can take a minute to propagate
+(cloud.google.com/iam/docs/service-accounts-create)."""
+_FRESH_SECONDS, _FRESH_REPETITIONS = 40.0, 20  # Retry limits for such requests.
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceAccount:
-    """``id``: the unique id, which a new account of the same name does not have."""
+    """A service account. ``id`` is its unique ID, which changes if the account is recreated with the same name."""
 
     id: str
     email: str
@@ -52,19 +52,27 @@ class ServiceAccount:
 
 
 def account_path(email_or_id: str, project: str = "-") -> str:
-    """The path of a service account. Without its project, Google answers 403 instead of 404 if there is none."""
+    """Return the API path of a service account. Without a project, Google returns 403 instead of 404 if it is
+    missing.
+    """
     return f"/v1/projects/{quote(project, safe=':')}/serviceAccounts/{quote(email_or_id, safe='@')}"
 
 
 class Google:
+    """A Google Cloud API client that caches its access token."""
+
     def __init__(
         self, config: GoogleConfig, clock: Clock, client: BaseHttpClient, *, server_credentials: Permission,
         file: str = "", metadata: str = "", service: str = "Google", explains: bool = False,
         seconds: float = DEFAULT_TIMEOUT_SECONDS,
     ) -> None:  # fmt: skip
-        """``server_credentials``: whether the server's own credentials may be used. ``file``: one with a key, instead
-        of those that the environment names. ``metadata``: the host of the metadata service, if the environment names
-        none; by default, nobody asks there. ``service``, ``explains``, ``seconds``: see json_api.ask."""
+        """Create a client.
+
+        ``server_credentials`` controls whether the server's ambient credentials may be used. ``file`` is a key file
+        that overrides the one in the environment. ``metadata`` is the host of the metadata service if the environment
+        names none; by default it is not queried. ``service``, ``explains`` and ``seconds`` (the timeout) are passed to
+        ``json_api``.
+        """
         self.config = config
         self._may_use_own, self._file, self._metadata = server_credentials, file, metadata
         self._clock = clock
@@ -72,11 +80,14 @@ class Google:
         self._token, self._ends = "", 0.0
 
     async def service_account(self, email_or_id: str, project: str = "-", *, fresh: bool = False) -> ServiceAccount:
-        """Look up a service account that is enabled. ``fresh``: see ``ask``. Raises ApiError and InvalidRequest."""
-        found = await self.ask("GET", "iam", account_path(email_or_id, project), fresh=fresh)
-        if found.get("disabled"):
+        """Look up a service account. See ``request`` for ``fresh``.
+
+        Raises InvalidRequest if the account is disabled, and ApiError if the lookup fails.
+        """
+        account = await self.ask("GET", "iam", account_path(email_or_id, project), fresh=fresh)
+        if account.get("disabled"):
             raise InvalidRequest("the service account is disabled")
-        return ServiceAccount(str(found.get("uniqueId")), str(found.get("email")), str(found.get("projectId")))
+        return ServiceAccount(str(account.get("uniqueId")), str(account.get("email")), str(account.get("projectId")))
 
     async def ask(
         self,
@@ -90,8 +101,11 @@ class Google:
         repeatable: bool = True,
         fresh: bool = False,
     ) -> dict[str, Any]:
-        """Send a request to one of Google's services. ``repeatable``: see ApiRetries. ``fresh``: whether it is about
-        something that was created a moment ago. Raises ApiError and InvalidRequest."""
+        """Send an authenticated request to a Google service, and return the JSON response.
+
+        ``repeatable`` means that the request is idempotent (see ApiRetries). ``fresh`` means that it concerns a newly
+        created object, so "not found" errors are retried. Raises ApiError or InvalidRequest on failure.
+        """
         url = self.config.url(service) + path + (f"?{urlencode(query)}" if query else "")
         options = _options(fresh=fresh, repeatable=repeatable)
         return await self._send(
@@ -101,25 +115,27 @@ class Google:
     async def token_of(
         self, key: Mapping[str, str], scopes: Sequence[str] = (_SCOPE,), *, fresh: bool = False
     ) -> tuple[str, int]:
-        """Request an access token with the key of a service account (RFC 7523). Returns it and its lifetime in seconds.
-        Raises ApiError and InvalidRequest."""
+        """Request an access token with a service account key (RFC 7523). Return it and its lifetime in seconds.
+
+        Raises ApiError or InvalidRequest on failure.
+        """
         now = int(self._clock.time())
         claims = {"iss": key["client_email"], "scope": " ".join(scopes), "aud": TOKENS, "iat": now,
                   "exp": now + _LIFETIME}  # fmt: skip
-        import jwt  # slow to import
+        import jwt  # Slow to import.
 
         try:
-            made = await asyncio.to_thread(
+            assertion = await asyncio.to_thread(
                 jwt.encode, claims, key["private_key"], "RS256", {"kid": key["private_key_id"]}
             )
         except (ValueError, TypeError, jwt.PyJWTError):
             raise InvalidRequest("the private key in credentials cannot be used") from None
-        form = urlencode({"grant_type": _GRANT, "assertion": made}).encode()
-        answer = await self._send("POST", key["token_uri"], form=form, **_options(fresh=fresh))
-        return json_api.access_token("Google", answer)
+        form = urlencode({"grant_type": _GRANT, "assertion": assertion}).encode()
+        response = await self._send("POST", key["token_uri"], form=form, **_options(fresh=fresh))
+        return json_api.access_token("Google", response)
 
     async def _access(self) -> str:
-        """Return an access token. It is reused until shortly before it expires."""
+        """Return an access token. It is cached until shortly before it expires."""
         now = self._clock.time()
         if self._ends <= now:
             key = self.config.credentials
@@ -131,12 +147,12 @@ class Google:
         return self._token
 
     async def _own_token(self) -> tuple[str, int]:
-        """Request an access token with the server's own credentials: those in a file, or of this machine or pod."""
-        named, metadata = os.environ.get("GCE_METADATA_HOST"), self._metadata
+        """Request an access token with the server's ambient credentials, from a file or from the metadata service."""
+        env_metadata, metadata = os.environ.get("GCE_METADATA_HOST"), self._metadata
         file = self._file or os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")
-        if not file and (metadata or not named):  # mounts prefer the service that the environment names
+        if not file and (metadata or not env_metadata):  # Mounts prefer a metadata service that the environment names.
             file = await asyncio.to_thread(_of_gcloud)
-        metadata = named or metadata
+        metadata = env_metadata or metadata
         if not (file or metadata):
             raise InvalidRequest("there are no credentials for Google Cloud: set credentials in config")
         check_recipients("Google Cloud", *self.config.recipients, allowed=self._may_use_own)
@@ -153,28 +169,32 @@ class Google:
 
 
 def _of_gcloud() -> str:
-    """Return the file that ``gcloud auth application-default login`` writes, or an empty string."""
-    folder = os.path.expanduser(os.environ.get("CLOUDSDK_CONFIG") or "~/.config/gcloud")
-    file = os.path.join(folder, "application_default_credentials.json")
+    """Return the path of the file from ``gcloud auth application-default login``, or an empty string if it is
+    absent.
+    """
+    directory = os.path.expanduser(os.environ.get("CLOUDSDK_CONFIG") or "~/.config/gcloud")
+    file = os.path.join(directory, "application_default_credentials.json")
     return file if os.path.isfile(file) else ""
 
 
 def _token_of_library() -> tuple[str, int]:
-    """Let Google's library request an access token. It knows all kinds of credentials that a file can have, such as
-    those of a user or of another cloud. Raises InvalidRequest."""
+    """Request an access token with google-auth, which supports all credential types, such as users and federation.
+
+    Raises InvalidRequest on failure.
+    """
     with extra("gcpckms", "this kind of credentials for Google Cloud"):
         from google.auth import default, exceptions
         from google.auth.transport.requests import Request
     try:
-        found, _ = default(scopes=[_SCOPE])
-        found.refresh(Request())
+        credentials, _ = default(scopes=[_SCOPE])
+        credentials.refresh(Request())
     except (exceptions.GoogleAuthError, ValueError) as error:
         raise InvalidRequest(f"Google's credentials cannot be used: {error}") from None
-    return str(found.token), _OF_LIBRARY
+    return str(credentials.token), _OF_LIBRARY
 
 
 def _options(*, fresh: bool, **retries: Any) -> dict[str, Any]:
-    """Return arguments for json_api.ask."""
+    """Return the retry and timeout arguments for a ``json_api`` request."""
     if not fresh:
         return {"retries": retries}
     return {
@@ -186,7 +206,7 @@ G = TypeVar("G", bound=GoogleConfig)
 
 
 class GoogleMount(StoredConfig[G]):
-    """Base class of mounts that ask Google Cloud. ``explains``: see json_api.ask."""
+    """Base class of mounts that call Google Cloud. ``explains`` is passed to ``json_api``."""
 
     explains: ClassVar[bool] = False
 
@@ -196,14 +216,15 @@ class GoogleMount(StoredConfig[G]):
         self._google: Google | None = None
 
     async def configured(self, storage: ReadView) -> G:
-        found = await self.config(storage)
-        if found is None:
-            usual: Any = self.record()
-            return usual  # type: ignore[no-any-return]
-        return found
+        """Return the stored configuration, or the defaults."""
+        config = await self.config(storage)
+        if config is None:
+            default: Any = self.record()
+            return default  # type: ignore[no-any-return]
+        return config
 
     async def google(self, storage: ReadView) -> Google:
-        """Return the client for Google Cloud. It is reused until the configuration changes."""
+        """Return the Google Cloud client, which is cached until the configuration changes."""
         config = await self.configured(storage)
         if self._google is None or self._google.config != config:
             self._google = self.google_with(config)

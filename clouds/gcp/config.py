@@ -1,4 +1,4 @@
-"""How to reach Google Cloud, as the auth method and the secrets engine ``gcp`` store it in ``config``."""
+"""The Google Cloud connection settings that the ``gcp`` auth method and secrets engine store in ``config``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ...framework.stored_config import check_url, still_sent
 from ...framework.wire import PAIRS
 
 TOKENS = "https://oauth2.googleapis.com/token"
-"""Where access tokens are requested. Requests are always signed for this URL, even if they are sent elsewhere."""
+"""Google's OAuth token endpoint. Assertions always have this audience, even if they are sent to another URL."""
 
 _SHOWN = ("client_email", "client_id", "private_key_id", "project_id")
 _HOSTS = {"api": "www", "crm": "cloudresourcemanager"}
@@ -27,8 +27,11 @@ _SERVICE = re.compile(r"[a-z][a-z0-9-]{0,62}")
 
 @dataclass(frozen=True, slots=True)
 class GoogleConfig(AutomatedRotation):
-    """Services have the first part of their host as names, such as ``iam`` for iam.googleapis.com, or an older name:
-    ``api`` or ``crm``."""
+    """The stored Google Cloud connection settings.
+
+    A service is named by the first label of its host, such as ``iam`` for iam.googleapis.com, or by one of the legacy
+    names ``api`` and ``crm``.
+    """
 
     credentials: Annotated[
         str,
@@ -43,7 +46,7 @@ class GoogleConfig(AutomatedRotation):
     ] = field(default_factory=dict)
 
     def check(self) -> None:
-        """Raise InvalidRequest if a setting is wrong."""
+        """Raise InvalidRequest if a setting is invalid."""
         if self.credentials:
             parse_key(self.credentials)
         for service in self.custom_endpoint:
@@ -55,7 +58,7 @@ class GoogleConfig(AutomatedRotation):
             raise InvalidRequest("there is no key to rotate on schedule: set credentials first")
 
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
-        """See ``Settings.changed``. A change affects only the services in the request."""
+        """Apply a request as ``Settings.changed`` does, but merge ``custom_endpoint`` instead of replacing it."""
         schedule = given_schedule({name: getattr(p, name) for name in p.given & AutomatedRotation.specs().keys()})
         config = AutomatedRotation.changed(replace(self, **schedule), p, data)
         if "custom_endpoint" in p.given:
@@ -64,26 +67,27 @@ class GoogleConfig(AutomatedRotation):
         return config
 
     def moved(self, old: Self, p: Params) -> list[str]:
-        """Return the warning if a request has changed where the stored credentials of ``old`` are used."""
-        moved = old.credentials and not self.recipients <= old.recipients
-        return still_sent(p, "custom_endpoint", "credentials") if moved else []
+        """Return a warning if an update from ``old`` adds a URL that receives tokens for the stored credentials."""
+        changed = old.credentials and not self.recipients <= old.recipients
+        return still_sent(p, "custom_endpoint", "credentials") if changed else []
 
     def wire(self) -> dict[str, Any]:
-        shown = AutomatedRotation.wire(self)
+        data = AutomatedRotation.wire(self)
         if not self.custom_endpoint:
-            del shown["custom_endpoint"]
+            del data["custom_endpoint"]
         if self.credentials:
             key = parse_key(self.credentials)
-            shown |= {name: key[name] for name in _SHOWN if name in key}
-        return shown
+            data |= {name: key[name] for name in _SHOWN if name in key}
+        return data
 
     def url(self, service: str) -> str:
+        """Return the base URL of a service: its custom endpoint, or Google's default."""
         url = self.custom_endpoint.get(service) or usual_url(service)
         return (url if "://" in url else f"https://{url}").rstrip("/")
 
     @property
     def recipients(self) -> set[str]:
-        """The URLs that get access tokens, except for the usual ones of Google."""
+        """The custom endpoint URLs that receive access tokens."""
         return {url for service in self.custom_endpoint if (url := self.url(service)) != usual_url(service)}
 
 
@@ -92,12 +96,14 @@ def usual_url(service: str) -> str:
 
 
 def parse_key(text: str) -> Mapping[str, str]:
-    """Parse the JSON key of a service account. Raises InvalidRequest."""
+    """Parse the JSON key of a service account. Raises InvalidRequest if it is malformed."""
     try:
-        found = {"token_uri": TOKENS} | orjson.loads(text.strip().removeprefix("\ufeff"))
-        if all(isinstance(found[name], str) for name in ("client_email", "private_key", "private_key_id", "token_uri")):
-            check_url("token_uri", found["token_uri"])
-            key: Mapping[str, str] = found
+        fields = {"token_uri": TOKENS} | orjson.loads(text.strip().removeprefix("\ufeff"))
+        if all(
+            isinstance(fields[name], str) for name in ("client_email", "private_key", "private_key_id", "token_uri")
+        ):
+            check_url("token_uri", fields["token_uri"])
+            key: Mapping[str, str] = fields
             return key
     except (orjson.JSONDecodeError, KeyError, TypeError):
         pass

@@ -1,6 +1,6 @@
-"""Keys of service accounts (cloud.google.com/iam/docs/reference/rest/v1/projects.serviceAccounts.keys).
+"""Manages service account keys (cloud.google.com/iam/docs/reference/rest/v1/projects.serviceAccounts.keys).
 
-``account`` is the path of a service account, as ``api.account_path`` returns it.
+``account`` parameters are service account paths, as returned by ``api.account_path``.
 """
 
 from __future__ import annotations
@@ -15,48 +15,54 @@ from ...framework.json_api import ApiError
 from .api import Google
 
 ALGORITHM, FILE = "KEY_ALG_RSA_2048", "TYPE_GOOGLE_CREDENTIALS_FILE"
-_MOST = 10  # user-managed keys of an account
-_SOON = 600  # seconds in which the creation of a key has ended, even if clocks differ
+_MOST = 10  # Google's limit on user-managed keys per account.
+_SOON = 600  # A key is created within this time of its request, allowing for clock skew.
 
 
 async def keys_of(google: Google, account: str) -> dict[str, float]:
-    """Return the ids of an account's keys, and from when on each is valid, in seconds since the epoch. Raises ApiError
-    and InvalidRequest."""
-    found = await google.ask("GET", "iam", f"{account}/keys", {"keyTypes": "USER_MANAGED"})
-    return {each["name"].rpartition("/")[2]: parse_rfc3339(each["validAfterTime"]) for each in found.get("keys", ())}
+    """Return the Unix time from which each of an account's user-managed keys is valid, by key ID.
+
+    Raises ApiError or InvalidRequest on failure.
+    """
+    response = await google.ask("GET", "iam", f"{account}/keys", {"keyTypes": "USER_MANAGED"})
+    return {key["name"].rpartition("/")[2]: parse_rfc3339(key["validAfterTime"]) for key in response.get("keys", ())}
 
 
 async def keys_before(google: Google, account: str) -> list[str]:
-    """Return the ids of an account's keys before another one is created. Raises ApiError, and InvalidRequest if Google
-    allows no more."""
-    found = [*await keys_of(google, account)]
-    if len(found) >= _MOST:
+    """Return the IDs of an account's keys, after checking that there is room for another.
+
+    Raises InvalidRequest if the account is at Google's limit, and ApiError if the request fails.
+    """
+    key_ids = [*await keys_of(google, account)]
+    if len(key_ids) >= _MOST:
         raise InvalidRequest(
             f"the service account has {_MOST} keys already, and Google allows no more: revoke leases that are not"
             " needed any more, or delete other keys"
         )
-    return found
+    return key_ids
 
 
 async def create_key(
     google: Google, account: str, algorithm: str = ALGORITHM, type: str = FILE, *, fresh: bool = False
 ) -> Mapping[str, Any]:
-    """Create a key, and return Google's answer. ``fresh``: whether the account is new. Raises ApiError and
-    InvalidRequest."""
+    """Create a key and return Google's response. Set ``fresh`` if the account was just created.
+
+    Raises ApiError or InvalidRequest on failure.
+    """
     body = {"keyAlgorithm": algorithm, "privateKeyType": type}
-    made = await google.ask("POST", "iam", f"{account}/keys", body=body, repeatable=False, fresh=fresh)
-    if not (isinstance(made.get("name"), str) and isinstance(made.get("privateKeyData"), str)):
+    response = await google.ask("POST", "iam", f"{account}/keys", body=body, repeatable=False, fresh=fresh)
+    if not (isinstance(response.get("name"), str) and isinstance(response.get("privateKeyData"), str)):
         raise InvalidRequest("Google has created no key")
-    return made
+    return response
 
 
-def key_file(made: Mapping[str, Any]) -> str:
-    """Return the JSON key in an answer to ``create_key``."""
-    return b64decode(made["privateKeyData"]).decode()
+def key_file(response: Mapping[str, Any]) -> str:
+    """Return the JSON key file from the response of ``create_key``."""
+    return b64decode(response["privateKeyData"]).decode()
 
 
 async def delete_key(google: Google, account: str, id: str) -> None:
-    """Delete a key, unless it is gone. Raises ApiError and InvalidRequest."""
+    """Delete a key if it still exists. Raises ApiError or InvalidRequest on failure."""
     try:
         await google.ask("DELETE", "iam", f"{account}/keys/{id}")
     except ApiError as error:
@@ -65,5 +71,5 @@ async def delete_key(google: Google, account: str, id: str) -> None:
 
 
 def is_from(created: float, time: float) -> bool:
-    """Whether a key that is valid since ``created`` can be that of a request at ``time``."""
+    """Return whether a key created at ``created`` could have come from a request made at ``time``."""
     return abs(created - time) < _SOON

@@ -1,4 +1,4 @@
-"""Rotation of the key in ``credentials``: ``config/rotate-root``, or on schedule."""
+"""Rotates the service account key in ``credentials``, on request (``config/rotate-root``) or on a schedule."""
 
 from __future__ import annotations
 
@@ -22,13 +22,15 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
 
     @update("config/rotate-root", external=True)
     async def rotate(self, req: Request, p: NoParams) -> Response:
-        """Replace the key in credentials by a new one that only this server knows. It is used as soon as Google accepts
-        it, after a minute or more. Then the old one is deleted."""
-        soon = "The old key is used until Google accepts the new one, usually for a minute."
-        return Response({"private_key_id": await self.rotate_secret()}, warnings=[soon])
+        """Rotate the key in credentials to a new key that only this server knows.
+
+        The new key is used as soon as Google accepts it, which takes a minute or more. The old key is then deleted.
+        """
+        warning = "The old key is used until Google accepts the new one, usually for a minute."
+        return Response({"private_key_id": await self.rotate_secret()}, warnings=[warning])
 
     async def rotate_secret(self) -> str:
-        """Return the id of the new key."""
+        """Create a new service account key, store it as pending, and return its ID."""
         config = await self.system.transact(self.to_rotate)
         google, old = self.google_with(config), parse_key(config.credentials)
         account = _account(old)
@@ -46,23 +48,24 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
-        """Delete a new key that was not stored."""
+        """Recover from an interrupted rotation by deleting the key that was created but not stored."""
         config = await self.configured(req.storage)
-        if not config.credentials:  # nobody can delete it any more
+        if not config.credentials:  # There are no credentials left to delete it with.
             return
-        google, own = await self.google(req.storage), parse_key(config.credentials)
+        google, current_key = await self.google(req.storage), parse_key(config.credentials)
         email = intent.details["email"]
-        account = _account(own) if own["client_email"] == email else account_path(email)
-        kept = {own["private_key_id"], *intent.details.get("others", ())}
+        account = _account(current_key) if current_key["client_email"] == email else account_path(email)
+        keys_to_keep = {current_key["private_key_id"], *intent.details.get("others", ())}
         for key, created in (await keys_of(google, account)).items():
-            if key not in kept and is_from(created, intent.time):
+            if key not in keys_to_keep and is_from(created, intent.time):
                 await delete_key(google, account, key)
 
     def with_new_secret(self, config: G, pending: Mapping[str, Any]) -> G | None:
-        used = parse_key(config.credentials)["private_key_id"] if config.credentials else ""
-        if used == pending["old"] and "credentials" in pending:  # earlier versions have stored it in the configuration
+        current_id = parse_key(config.credentials)["private_key_id"] if config.credentials else ""
+        # Earlier versions stored the new key in the configuration immediately.
+        if current_id == pending["old"] and "credentials" in pending:
             return replace(config, credentials=pending["credentials"])
-        return config if used == pending["new"] else None
+        return config if current_id == pending["new"] else None
 
     async def delete_old_secret(self, config: GoogleConfig, pending: Mapping[str, Any]) -> None:
         google, account = self.google_with(config), _account(parse_key(config.credentials))

@@ -1,6 +1,6 @@
-"""What is special about some OpenID providers: ``provider_config``.
+"""Provider-specific handling for OIDC identity providers (``provider_config``).
 
-``product`` has the common interface, and the other modules a class for each value of ``provider``.
+``base`` defines the interface, and the other modules have a class for each value of ``provider``.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ _KNOWN: Mapping[str, type[Product]] = {
 
 
 def known_as(settings: Mapping[str, Any]) -> type[Product]:
-    """Return the class for a ``provider_config``, which can be empty. Raises InvalidRequest."""
+    """Return the handler class for a ``provider_config``, or the default if it is empty.
+
+    Raises InvalidRequest if ``provider`` is missing or unknown.
+    """
     if not settings:
         return Product
     name = settings.get("provider")
@@ -37,12 +40,15 @@ def known_as(settings: Mapping[str, Any]) -> type[Product]:
 
 
 def without_effect(settings: Mapping[str, Any]) -> list[str]:
-    """Return the names in a ``provider_config`` that its provider does not have."""
+    """Return the settings in a ``provider_config`` that its provider does not support."""
     return sorted(settings.keys() - known_as(settings).settings.specs.keys())
 
 
 def shown(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a ``provider_config`` without secrets. It can contain settings of other providers. Names that no provider
-    has are left out, because one could be the misspelled name of a secret."""
-    specs = {name: spec for each in _KNOWN.values() for name, spec in each.settings.specs.items()}
+    """Return a ``provider_config`` without its secrets.
+
+    Settings of other providers are kept. Names that no provider supports are omitted, because they could be misspelled
+    secrets.
+    """
+    specs = {name: spec for handler in _KNOWN.values() for name, spec in handler.settings.specs.items()}
     return {name: value for name, value in settings.items() if name in specs and not specs[name].field.sensitive}

@@ -1,4 +1,4 @@
-"""Azure AD (Entra ID). Its tokens have no groups if the user is in more than 200."""
+"""Azure AD (Entra ID), whose tokens omit the groups of users who are in more than 200."""
 
 from __future__ import annotations
 
@@ -47,17 +47,16 @@ class Azure(Product):
         return await asyncio.to_thread(assertion)
 
     async def complete(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
-        """Ask Microsoft Graph for the groups if the token refers to another source (``_claim_names``, OpenID Connect
-        Core 5.6.2).
+        """Fetch the groups from Microsoft Graph if they are a distributed claim (OpenID Connect Core 5.6.2).
 
-        The address in the token is not used. It would get the user's access token.
+        The endpoint named in the token is not used, because it would receive the user's access token.
         """
         name = role.groups_claim.removeprefix("/")
         if not name or name in claims or not omits_groups(claims, name):
             return claims
         if not access_token:
             raise InvalidRequest("the user is in too many groups for the token, and there is no access token for Graph")
-        host = document.get("msgraph_host", _GRAPH)  # the national clouds have others
+        host = document.get("msgraph_host", _GRAPH)  # The national clouds use other hosts.
         if not isinstance(host, str) or not _HOST.fullmatch(host):
             raise InvalidRequest("the discovery document has an invalid msgraph_host")
         body = orjson.dumps({"securityEnabledOnly": False})
@@ -65,4 +64,4 @@ class Azure(Product):
         groups = (await self.ask("POST", url, access_token, body, "application/json")).get("value")
         if not isinstance(groups, list):
             raise InvalidRequest("Graph has answered without groups")
-        return with_groups(claims, role, [str(each) for each in groups])
+        return with_groups(claims, role, [str(group) for group in groups])

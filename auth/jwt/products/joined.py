@@ -1,4 +1,4 @@
-"""Products that join the names of groups to a single text."""
+"""Providers that send all group names in a single delimited string."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class IbmIsam(Product):
-    """The names are separated by spaces."""
+    """IBM Security Access Manager, which separates group names with spaces."""
 
     separator: ClassVar[str | None] = None
 
@@ -21,10 +21,10 @@ class IbmIsam(Product):
         groups = find(claims, role.groups_claim) if role.groups_claim else None
         if not isinstance(groups, str):
             return claims
-        return with_groups(claims, role, [name for each in groups.split(self.separator) if (name := each.strip())])
+        return with_groups(claims, role, [name for part in groups.split(self.separator) if (name := part.strip())])
 
 
 class SecureAuth(IbmIsam):
-    """The names are separated by commas."""
+    """SecureAuth, which separates group names with commas."""
 
     separator = ","

@@ -1,4 +1,4 @@
-"""The API server of Kubernetes, as the issuer of service account tokens."""
+"""The Kubernetes API server, as the issuer of service account tokens."""
 
 from __future__ import annotations
 
@@ -9,18 +9,20 @@ from .product import DOCUMENTS, Product
 
 class Kubernetes(Product):
     async def fetch(self, client: HttpClient, url: str) -> Response:
-        """The API server shows its keys to pods. This uses the CA certificate and the token of this server's pod."""
+        """Fetch the discovery document or JWKS from the API server, using the CA certificate and token of Caveau's
+        pod.
+        """
         if not url.startswith("https://"):
             raise TransportError("the token of this server's pod is sent only over TLS")
         if not may_send_pod_token(url, allowed=self.server_credentials):
             raise TransportError("outside the root namespace, use https://kubernetes.default.svc as oidc_discovery_url")
-        trusted, token = await pod_file("ca.crt"), await pod_file("token")
-        if not (trusted and token):
+        ca_pem, token = await pod_file("ca.crt"), await pod_file("token")
+        if not (ca_pem and token):
             raise TransportError(f"{FOLDER} cannot be read")
-        own = HttpClient(trusted)
+        pod_client = HttpClient(ca_pem)
         try:
-            return await own.request(
+            return await pod_client.request(
                 "GET", url, headers={"Accept": DOCUMENTS, "Authorization": f"Bearer {token.strip()}"}
             )
         finally:
-            await own.close()
+            await pod_client.close()

@@ -1,4 +1,4 @@
-"""Okta. Its tokens have only some of the groups if the user is in many, and do not say so."""
+"""Okta, whose tokens silently truncate the group list of users who are in many groups."""
 
 from __future__ import annotations
 
@@ -38,19 +38,20 @@ class Okta(Product):
 
     def __init__(self, config: Config, trusted: str, clock: Clock, files: ServerFiles) -> None:
         super().__init__(config, trusted, clock, files)
-        given = self.given
-        place = urlsplit(given.org_url or config.oidc_discovery_url)
-        if given.fetch_groups and not given.api_token:
+        options = self.given
+        org_url = urlsplit(options.org_url or config.oidc_discovery_url)
+        if options.fetch_groups and not options.api_token:
             raise InvalidRequest("invalid provider_config: fetch_groups needs api_token")
-        if given.fetch_groups and not (place.scheme == "https" and place.hostname):  # it gets the API token
+        # This host receives the API token.
+        if options.fetch_groups and not (org_url.scheme == "https" and org_url.hostname):
             raise InvalidRequest("invalid provider_config: fetch_groups needs an org_url that begins with https://")
         # A stored filter that RE2 rejects makes logins fail until it is rewritten. Keeping all groups would grant more
         # policies, and dropping all of them would skip the deny rules and MFA requirements of groups.
         try:
-            self._groups_filter = Regex(given.groups_filter) if given.groups_filter else None
+            self._groups_filter = Regex(options.groups_filter) if options.groups_filter else None
         except RegexError as error:
             raise InvalidRequest(f"invalid provider_config: groups_filter: {error}") from None
-        self._api = Api(self.client, f"https://{place.netloc}", given.api_token)
+        self._api = Api(self.client, f"https://{org_url.netloc}", options.api_token)
 
     async def complete(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
         if not role.groups_claim:
@@ -66,7 +67,7 @@ class Okta(Product):
         return with_groups(claims, role, groups)
 
     async def _groups(self, claims: Claims, role: Role) -> list[str]:
-        """Return the names of all groups of the user. Raises InvalidRequest."""
+        """Fetch the names of all of the user's groups from Okta. Raises InvalidRequest on failure."""
         name = self.given.user_id_claim
         member = user(claims, name or role.user_claim, pointer=role.user_claim_json_pointer and not name)
         try:

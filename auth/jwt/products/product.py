@@ -1,4 +1,4 @@
-"""The interface of products, and the behaviour of those without special settings."""
+"""The base class for provider-specific handling, which also serves providers that need none."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from ..config import Config
     from ..roles import Role
 
-_REDIRECTS = 5  # of an issuer that has moved
+_REDIRECTS = 5  # For issuers that have moved.
 DOCUMENTS = "application/json, application/jwk-set+json, */*;q=0.1"
-"""Media types of discovery documents and keys (RFC 7517 section 8.5.2). Kubernetes has its keys only as the second."""
+"""Media types of discovery documents and JWKS (RFC 7517 section 8.5.2). Kubernetes serves keys only as the second."""
 _FAILED = "failed to fetch groups or user information"
 
 
@@ -29,13 +29,17 @@ class Settings(Params):
 
 
 class Product:
+    """Hooks that adapt key fetching, client authentication and claims to an OIDC provider."""
+
     settings: ClassVar[type[Params]] = Settings
     server_credentials = False
-    """Whether the server's own credentials may be used, see ``Context``."""
+    """Whether the server's ambient credentials may be used; see ``Context``."""
 
     def __init__(self, config: Config, trusted: str, clock: Clock, files: ServerFiles) -> None:
-        """``trusted``: PEM certificates instead of the system's. ``files``: what the settings may name on the server.
-        Raises InvalidRequest if a setting is wrong."""
+        """Parse the ``provider_config``. Raises InvalidRequest if a setting is invalid.
+
+        ``ca_pem`` replaces the system's CA certificates. ``files`` restricts the server files that settings may name.
+        """
         self.given: Any = self.settings.load(config.provider_config, {})[0]
         self.clock = clock
         self.files = files
@@ -45,43 +49,48 @@ class Product:
         await self.client.close()
 
     async def fetch(self, client: HttpClient, url: str) -> Response:
-        """Fetch the discovery document or the keys. ``client``: one with the settings for the issuer. Raises
-        TransportError."""
+        """Fetch the discovery document or JWKS with the issuer's ``client``. Raises TransportError on failure."""
         return await client.request("GET", url, headers={"Accept": DOCUMENTS}, max_redirects=_REDIRECTS)
 
     async def credentials(self, url: str) -> Mapping[str, str]:
-        """Return the parameters with which this server proves its identity to the endpoint ``url``, if it does so
-        without ``oidc_client_secret``. Raises InvalidRequest."""
+        """Return form parameters that authenticate Caveau to the endpoint ``url`` in place of ``oidc_client_secret``.
+
+        The default is none. Raises InvalidRequest if the credentials cannot be obtained.
+        """
         return NOTHING
 
     async def complete(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
-        """Return the claims of a user, with those that this product does not include in its tokens.
+        """Return the user's claims, extended by those that this provider leaves out of its tokens.
 
-        ``access_token``: the user's, or empty. ``document``: the discovery document, if there is one. Raises
-        InvalidRequest.
+        ``access_token`` is the user's and ``document`` is the discovery document; either may be empty. Raises
+        InvalidRequest if the claims cannot be fetched.
         """
         return claims
 
-    async def ask(self, method: str, url: str, token: str, body: bytes | None = None, kind: str = "") -> dict[str, Any]:
-        """Send a request and return the JSON object of the answer. ``token``: for the header Authorization. ``kind``:
-        content type of the body. Raises InvalidRequest."""
+    async def ask(
+        self, method: str, url: str, token: str, body: bytes | None = None, content_type: str = ""
+    ) -> dict[str, Any]:
+        """Send a request, with ``token`` as the bearer token if given, and return the JSON object in the response.
+
+        Raises InvalidRequest on failure.
+        """
         headers = {"Accept": "application/json"}
         if token:
             headers["Authorization"] = f"Bearer {token}"
-        if kind:
-            headers["Content-Type"] = kind
+        if content_type:
+            headers["Content-Type"] = content_type
         try:
             response = await self.client.request(method, url, headers=headers, body=body)
         except TransportError as error:
             raise ServiceFailed(f"{_FAILED}: {error}", temporary=True) from None
-        answer = object_in(response.body)
-        if answer is None or response.status != 200:
-            raise InvalidRequest(f"{_FAILED}: " + ("no JSON object" if answer is None else f"status {response.status}"))
-        return answer
+        data = object_in(response.body)
+        if data is None or response.status != 200:
+            raise InvalidRequest(f"{_FAILED}: " + ("no JSON object" if data is None else f"status {response.status}"))
+        return data
 
 
 def with_groups(claims: Claims, role: Role, groups: list[str]) -> Claims:
-    """Return the claims with the groups where the role expects them. Raises InvalidRequest."""
+    """Return the claims with ``groups`` under the role's ``groups_claim``. Raises InvalidRequest if that is nested."""
     name = role.groups_claim.removeprefix("/")
     if "/" in name:
         raise InvalidRequest(f"groups_claim must be the name of a claim, and not {role.groups_claim[:64]!r}")
