@@ -1,5 +1,5 @@
-"""Identity: the entity behind a token, regardless of how it logged in.
+"""The identity system, which maps each token to an entity, regardless of the auth method that issued it.
 
-``records`` defines the stored objects. ``store`` reads and writes them, with the help of ``directory``. The other files
-have the routes for one resource each, and ``engine`` combines them.
+``records`` defines the stored objects. ``store`` reads and writes them, using ``directory``. The other modules each
+define the routes for one resource, and ``engine`` combines them.
 """

@@ -1,4 +1,6 @@
-"""``entity-alias``, its older name ``alias``, and ``group-alias``: the names of entities and groups in auth mounts."""
+"""Routes for ``entity-alias`` (formerly ``alias``) and ``group-alias``. An alias is the name of an entity or group in
+an auth mount.
+"""
 
 from __future__ import annotations
 
@@ -39,15 +41,15 @@ class GroupAliasParams(Params):
 class AliasRoutes(Engine):
     @update("entity-alias", "entity-alias/id/{id}", "alias", "alias/id/{id}")
     async def write_alias(self, req: CoreRequest, p: AliasParams) -> dict[str, Any] | None:
-        """Create an alias, or change the one with the given id, or with the given mount and name.
+        """Create an entity alias, or update the one with the given ID, or with the given mount and name.
 
-        Missing parameters keep their values, except for custom metadata without an id. An entity can have one alias per
-        mount.
+        Omitted parameters keep their values, except that custom metadata is replaced if no ID is given. An entity can
+        have one alias per mount.
         """
         identity, view = req.tenant.identity, req.root
-        custom = None
+        custom_metadata = None
         if "custom_metadata" in p.given or not p.id:  # an alias that is identified by its name is replaced as a whole
-            custom = check_metadata(p.custom_metadata, "custom metadata")
+            custom_metadata = check_metadata(p.custom_metadata, "custom metadata")
         if p.id:
             owner = await identity.entities.by_alias_id(view, p.id)
             if owner is None:
@@ -61,10 +63,13 @@ class AliasRoutes(Engine):
         if p.mount_accessor:
             Mounts(req).require(p.mount_accessor)
         if owner is None or alias is None:
-            return await self._create_alias(req, p, custom or {})
-        return await self._change_alias(req, p, owner, alias, custom)
+            return await self._create_alias(req, p, custom_metadata or {})
+        return await self._change_alias(req, p, owner, alias, custom_metadata)
 
-    async def _create_alias(self, req: CoreRequest, p: AliasParams, custom: Mapping[str, str]) -> dict[str, Any]:
+    async def _create_alias(
+        self, req: CoreRequest, p: AliasParams, custom_metadata: Mapping[str, str]
+    ) -> dict[str, Any]:
+        """Create an alias for the entity ``canonical_id``, or for a new entity if that parameter is empty."""
         entities, view, now = req.tenant.identity.entities, req.root, self.clock.time()
         old = await entities.get(view, p.canonical_id) if p.canonical_id else None
         if p.canonical_id and old is None:
@@ -72,34 +77,37 @@ class AliasRoutes(Engine):
         if old is not None and old.alias_on(p.mount_accessor) is not None:
             raise InvalidRequest("Alias already exists for requested entity and mount accessor")
         owner = old or Entity(new_id(), await entities.free_name(view), now, now)
-        alias = Alias(new_id(), p.name, p.mount_accessor, now, now, custom_metadata=custom)
+        alias = Alias(new_id(), p.name, p.mount_accessor, now, now, custom_metadata=custom_metadata)
         entities.save(view, owner.holding(alias), old)
         return {"canonical_id": owner.id, "id": alias.id}
 
     async def _change_alias(
-        self, req: CoreRequest, p: AliasParams, owner: Entity, old: Alias, custom: Mapping[str, str] | None
+        self, req: CoreRequest, p: AliasParams, owner: Entity, old: Alias, custom_metadata: Mapping[str, str] | None
     ) -> dict[str, Any] | None:
+        """Update an alias, and move it to another entity if ``canonical_id`` differs. Returns None if nothing
+        changes.
+        """
         entities, view = req.tenant.identity.entities, req.root
         alias = replace(
             old,
             name=p.name or old.name,
             mount_accessor=p.mount_accessor or old.mount_accessor,
-            custom_metadata=old.custom_metadata if custom is None else custom,
+            custom_metadata=old.custom_metadata if custom_metadata is None else custom_metadata,
         )
         target = owner if p.canonical_id in ("", owner.id) else await entities.get(view, p.canonical_id)
         if target is None:
             raise InvalidRequest("given 'canonical_id' is not associated with an entity")
         if alias == old and target.id == owner.id:
             return None
-        there = target.alias_on(alias.mount_accessor)
-        if there is not None and there.id != alias.id:
+        alias_on_mount = target.alias_on(alias.mount_accessor)
+        if alias_on_mount is not None and alias_on_mount.id != alias.id:
             raise InvalidRequest(
                 "Alias cannot be updated as the entity already has an alias for the given 'mount_accessor' "
                 if target is owner
                 else "Alias cannot be updated as the given entity already has an alias for this mount "
             )
-        taken = await entities.by_alias(view, alias.mount_accessor, alias.name)
-        if taken is not None and taken.alias_on(alias.mount_accessor) != old:
+        name_owner = await entities.by_alias(view, alias.mount_accessor, alias.name)
+        if name_owner is not None and name_owner.alias_on(alias.mount_accessor) != old:
             raise InvalidRequest("alias with combination of mount accessor and name already exists")
         alias = replace(alias, last_update_time=self.clock.time())
         if target.id != owner.id:
@@ -109,7 +117,7 @@ class AliasRoutes(Engine):
 
     @read("entity-alias/id/{id}", "alias/id/{id}", "persona/id/{id}")
     async def read_alias(self, req: CoreRequest, p: AliasId) -> dict[str, Any]:
-        """Show an alias."""
+        """Read an entity alias."""
         owner = existing(await req.tenant.identity.entities.by_alias_id(req.root, p.id))
         alias = existing(owner.alias(p.id))
         return Mounts(req).alias(alias, owner.id) | {"namespace_id": req.tenant.namespace.id}
@@ -124,38 +132,43 @@ class AliasRoutes(Engine):
 
     @list_("entity-alias/id", "alias/id", "persona/id")
     async def list_aliases(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the ids of all entity aliases, with details."""
+        """List the IDs of all entity aliases, with details."""
         return await _listed(req, req.tenant.identity.entities)
 
-    # Aliases of groups
+    # Group aliases
 
     @update("group-alias", "group-alias/id/{id}")
     async def write_group_alias(self, req: CoreRequest, p: GroupAliasParams) -> dict[str, Any]:
-        """Set the alias of an external group, or change the alias with the given id.
+        """Set the alias of an external group, or update the alias with the given ID.
 
-        Users that log in through this mount as members of a group with this name then become members of the group.
+        Users who log in through this mount, and whom the auth method reports as members of a group with this name,
+        become members of the external group.
         """
         groups, view, now = req.tenant.identity.groups, req.root, self.clock.time()
-        holder = alias = None
+        owner = alias = None
         if p.id:
-            holder = await groups.by_alias_id(view, p.id)
-            if holder is None or holder.alias is None:
+            owner = await groups.by_alias_id(view, p.id)
+            if owner is None or owner.alias is None:
                 raise InvalidRequest("invalid group alias ID")
-            alias = holder.alias
+            alias = owner.alias
         if not p.name:
             raise InvalidRequest("missing alias name")
         if not p.mount_accessor:
             raise InvalidRequest("missing mount_accessor")
         Mounts(req).require(p.mount_accessor)
-        target = holder
+        target = owner
         if p.canonical_id:
             target = await groups.get(view, p.canonical_id)
             if target is None:
                 raise InvalidRequest("invalid group ID given in 'canonical_id'")
             if target.type != EXTERNAL:
                 raise InvalidRequest("alias can't be set on an internal group")
-        named = await groups.by_alias(view, p.mount_accessor, p.name)
-        if named is not None and named.alias is not None and (alias is None or named.alias.id != alias.id):
+        name_owner = await groups.by_alias(view, p.mount_accessor, p.name)
+        if (
+            name_owner is not None
+            and name_owner.alias is not None
+            and (alias is None or name_owner.alias.id != alias.id)
+        ):
             raise InvalidRequest("combination of mount and group alias name is already in use")
         alias = replace(
             alias or Alias(new_id(), "", "", now, now),
@@ -163,36 +176,36 @@ class AliasRoutes(Engine):
             mount_accessor=p.mount_accessor,
             last_update_time=now,
         )
-        if holder is not None and target is not None and holder.id != target.id:
-            groups.save(view, _with_alias(holder, None, now), holder)
+        if owner is not None and target is not None and owner.id != target.id:
+            groups.save(view, _with_alias(owner, None, now), owner)
         group = target or Group(new_id(), await groups.free_name(view), now, now, EXTERNAL)
         groups.save(view, _with_alias(group, alias, now), target)
         return {"canonical_id": group.id, "id": alias.id}
 
     @read("group-alias/id/{id}")
     async def read_group_alias(self, req: CoreRequest, p: AliasId) -> dict[str, Any]:
-        """Show the alias of a group."""
+        """Read a group alias."""
         group = existing(await req.tenant.identity.groups.by_alias_id(req.root, p.id))
-        described = Mounts(req).alias(existing(group.alias), group.id)
-        return described | {"custom_metadata": None, "namespace_id": req.tenant.namespace.id}
+        data = Mounts(req).alias(existing(group.alias), group.id)
+        return data | {"custom_metadata": None, "namespace_id": req.tenant.namespace.id}
 
     @delete("group-alias/id/{id}", loses="details")
     async def delete_group_alias(self, req: CoreRequest, p: AliasId) -> None:
-        """Delete the alias of a group. Its members leave it when they log in the next time."""
+        """Delete a group alias. Members are removed from the group at their next login."""
         group = await req.tenant.identity.groups.by_alias_id(req.root, p.id)
         if group is not None:
             req.tenant.identity.groups.save(req.root, _with_alias(group, None, self.clock.time()), group)
 
     @list_("group-alias/id")
     async def list_group_aliases(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the ids of all group aliases, with details."""
+        """List the IDs of all group aliases, with details."""
         return await _listed(req, req.tenant.identity.groups)
 
 
 async def _listed(req: CoreRequest, owners: Directory[T]) -> Response:
-    """All aliases of entities, or of groups, by their ids."""
-    mounts, found = Mounts(req), owners.items(req.root)
-    info = {alias.id: mounts.listed(alias, id_) async for id_, owner in found for alias in owner.aliases}
+    """Return a list response with the aliases of all entities or groups in ``owners``, sorted by ID."""
+    mounts, records = Mounts(req), owners.items(req.root)
+    info = {alias.id: mounts.listed(alias, id_) async for id_, owner in records for alias in owner.aliases}
     return listing(dict(sorted(info.items())))
 
 

@@ -1,4 +1,4 @@
-"""Shared code of the routes in ``identity/``: validation, and the format of answers."""
+"""Validation and response formatting that the ``identity/`` routes share."""
 
 from __future__ import annotations
 
@@ -23,13 +23,15 @@ METADATA = Field("Up to 64 text pairs of your choice; shown in answers and audit
 
 
 class Mounts:
-    """The mounts by accessor, collected once for all aliases in an answer."""
+    """A snapshot of the mounts by accessor, used to format all aliases in a response."""
 
     def __init__(self, req: CoreRequest) -> None:
         self._mounts: dict[str, Mount] = {mount.entry.accessor: mount for mount in req.tenant.router}
 
     def describe(self, alias: Alias) -> dict[str, str]:
-        """The mount of an alias. If the mount no longer exists, its path and type are empty."""
+        """Return the accessor, path and type of an alias's mount. The path and type are empty if the mount no longer
+        exists.
+        """
         mount = self._mounts.get(alias.mount_accessor)
         return {
             "mount_accessor": alias.mount_accessor,
@@ -38,19 +40,19 @@ class Mounts:
         }
 
     def brief(self, alias: Alias) -> dict[str, str]:
-        """An alias in the format of lists of entities and groups."""
+        """Format an alias for a list of entities or groups."""
         return {"id": alias.id, "name": alias.name, **self.describe(alias)}
 
     def require(self, accessor: str) -> None:
-        """Raises InvalidRequest if no mount has this accessor."""
+        """Raise InvalidRequest if no mount has this accessor."""
         if accessor not in self._mounts:
             raise InvalidRequest(f'invalid mount accessor "{accessor[:128]}"')
 
-    def alias(self, alias: Alias, owner: str) -> dict[str, Any]:
-        """The alias of an entity, in the format of answers. ``owner`` is the entity's id."""
+    def alias(self, alias: Alias, owner_id: str) -> dict[str, Any]:
+        """Format an alias for a read response. ``owner_id`` is the ID of its entity or group."""
         return {
             **self.describe(alias),
-            "canonical_id": owner,
+            "canonical_id": owner_id,
             "creation_time": rfc3339(alias.creation_time),
             "custom_metadata": alias.custom_metadata,
             "id": alias.id,
@@ -61,18 +63,20 @@ class Mounts:
             "name": alias.name,
         }
 
-    def listed(self, alias: Alias, owner: str) -> dict[str, Any]:
-        """The alias in the format of lists of aliases."""
-        shown = self.alias(alias, owner)
+    def listed(self, alias: Alias, owner_id: str) -> dict[str, Any]:
+        """Format an alias for a list of aliases."""
+        data = self.alias(alias, owner_id)
         for name in ("creation_time", "id", "last_update_time", "merged_from_canonical_ids"):
-            del shown[name]
-        return shown | {"custom_metadata": alias.custom_metadata or None}
+            del data[name]
+        return data | {"custom_metadata": alias.custom_metadata or None}
 
 
-def check_metadata(pairs: Mapping[str, str], what: str) -> Mapping[str, str]:
-    """Raises InvalidRequest if ``pairs`` exceed Vault's limits."""
+def check_metadata(pairs: Mapping[str, str], label: str) -> Mapping[str, str]:
+    """Return ``pairs``, or raise InvalidRequest if they exceed Vault's metadata limits. ``label`` names the field in
+    errors.
+    """
     if len(pairs) > _MAX_PAIRS:
-        raise MultipleErrors(f"invalid {what}: metadata cannot contain more than {_MAX_PAIRS} key/value pairs")
+        raise MultipleErrors(f"invalid {label}: metadata cannot contain more than {_MAX_PAIRS} key/value pairs")
     for key, value in pairs.items():
         if not key:
             problem = "key cannot be blank"
@@ -84,13 +88,15 @@ def check_metadata(pairs: Mapping[str, str], what: str) -> Mapping[str, str]:
             problem = f"value is too long (limit: {_MAX_VALUE} characters)"
         else:
             continue
-        raise MultipleErrors(f'invalid {what}: failed to load metadata pair "{key[:_MAX_KEY]}": {problem}')
+        raise MultipleErrors(f'invalid {label}: failed to load metadata pair "{key[:_MAX_KEY]}": {problem}')
     return pairs
 
 
 def given_policies(names: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    """The fields of an entity or group for these names of policies. Raises InvalidRequest for root, which cannot be
-    assigned here."""
+    """Return the policy fields of an entity or group record for these policy names.
+
+    Raises InvalidRequest for the root policy, which cannot be assigned through identity.
+    """
     policies = normalise(names, default=False)
     if "root" in policies:
         raise InvalidRequest("policies cannot contain root")
@@ -110,29 +116,36 @@ class EntityOrGroupParams(Protocol):
     def given(self) -> Collection[str]: ...
 
 
-async def to_change(req: CoreRequest, directory: Directory[T], p: EntityOrGroupParams, unknown: str) -> T | None:
-    """The entity or group that a request changes, by its id or name. None for a new one. Raises InvalidRequest, with
-    the text ``unknown`` if there is none with this id."""
+async def to_change(
+    req: CoreRequest, directory: Directory[T], p: EntityOrGroupParams, not_found_message: str
+) -> T | None:
+    """Return the entity or group that a write request identifies by ID or name, or None if the request creates one.
+
+    Raises InvalidRequest if the ID and the name conflict, or, with ``not_found_message``, if the ID does not exist.
+    """
     by_name = await directory.by_name(req.root, p.name) if p.name else None
     path_has_name = req.path.startswith(f"{directory.kind}/name/")
-    if p.id and path_has_name and (by_name is None or by_name.id != p.id):  # policies apply to the path
+    # Policies are checked against the path, so the ID must not select a different record.
+    if p.id and path_has_name and (by_name is None or by_name.id != p.id):
         raise InvalidRequest(
             "the id does not belong to the name in the path; to change a name, use the path with the id"
         )
     by_id = await directory.get(req.root, p.id) if p.id else None
     if p.id and by_id is None:
-        raise InvalidRequest(unknown)
+        raise InvalidRequest(not_found_message)
     if by_id is not None and by_name is not None and by_name.id != by_id.id:
         raise InvalidRequest(f"{directory.kind} name is already in use")
     return by_id or by_name
 
 
 def given_fields(p: EntityOrGroupParams, kind: str) -> dict[str, Any]:
-    """The fields that a request sets in an entity or a group. Raises InvalidRequest."""
-    given: dict[str, Any] = {"name": p.name} if p.name else {}
+    """Return the record fields that a request sets on an entity or group. Raises InvalidRequest for invalid metadata or
+    policies.
+    """
+    fields: dict[str, Any] = {"name": p.name} if p.name else {}
     if "metadata" in p.given:
-        given["metadata"] = check_metadata(p.metadata, f"{kind} metadata")
-    return given | (given_policies(p.policies) if "policies" in p.given else {})
+        fields["metadata"] = check_metadata(p.metadata, f"{kind} metadata")
+    return fields | (given_policies(p.policies) if "policies" in p.given else {})
 
 
 class IdOrName(Params):
@@ -149,13 +162,15 @@ class LookupParams(Params):
 
 
 async def look_up(directory: Directory[T], view: ReadView, p: LookupParams) -> T | None:
-    """Raises InvalidRequest unless the request names one thing to look for."""
+    """Find an entity or group by ID, name or alias. Raises InvalidRequest unless the request has exactly one
+    criterion.
+    """
     if bool(p.alias_name) != bool(p.alias_mount_accessor):
         raise InvalidRequest("both 'alias_name' and 'alias_mount_accessor' needs to be set")
-    given = [name for name in ("id", "name", "alias_id", "alias_name") if getattr(p, name)]
-    if not given:
+    criteria = [name for name in ("id", "name", "alias_id", "alias_name") if getattr(p, name)]
+    if not criteria:
         raise InvalidRequest("query parameter not supplied")
-    if len(given) > 1:
+    if len(criteria) > 1:
         raise InvalidRequest("query parameter conflict; please supply distinct set of query parameters")
     if p.alias_id:
         return await directory.by_alias_id(view, p.alias_id)

@@ -1,4 +1,6 @@
-"""The stored entities and groups of a namespace, and who belongs to the groups. ``store.py`` shows the keys."""
+"""Storage and indexes for the entities, groups and group memberships of a namespace. See ``store.py`` for the key
+layout.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +18,14 @@ from ...storage.store import ATTEMPTS, Store, Transaction
 from .records import Entity, Group, name_key
 
 T = TypeVar("T", bound=Entity | Group)
-_STEP = 100  # members that are removed in one transaction
+_STEP = 100  # members or grant records that are removed per transaction
 
 
 class Directory(Folder[T]):
-    """The entities or the groups of a namespace, by id. ``prefix`` is that of the keys of identity.
+    """The entities or the groups of a namespace, stored by ID and indexed by name and alias.
 
-    Names, and pairs of mount and alias name, are unique. Callers must check this before they save.
+    ``prefix`` is the storage prefix of the identity store. Names must be unique, as must pairs of mount and alias name.
+    Callers must check this before they save a record.
     """
 
     def __init__(self, prefix: str, kind: str, aliases: str, record: type[T]) -> None:
@@ -32,41 +35,45 @@ class Directory(Folder[T]):
         self._grants = f"{prefix}{kind}-grants/"
 
     async def find(self, view: ReadView, id_: str, name: str) -> T | None:
-        """By the name, if there is one, else by the id."""
+        """Find a record by name if ``name`` is not empty, and by ID otherwise."""
         return await (self.by_name(view, name) if name else self.get(view, id_))
 
     async def by_name(self, view: ReadView, name: str) -> T | None:
         return await self._follow(view, self._names + name_key(name))
 
     async def by_alias(self, view: ReadView, accessor: str, name: str) -> T | None:
+        """Return the record that has the alias ``name`` on the mount with this accessor, or None."""
         return await self._follow(view, f"{self._alias_names}{accessor}/{name_key(name)}")
 
     async def by_alias_id(self, view: ReadView, id_: str) -> T | None:
         return await self._follow(view, self._aliases + id_)
 
-    async def _follow(self, view: ReadView, pointer: str) -> T | None:
-        raw = await view.get(pointer)
+    async def _follow(self, view: ReadView, index_key: str) -> T | None:
+        """Return the record whose ID is stored under ``index_key``, or None."""
+        raw = await view.get(index_key)
         return None if raw is None else await self.get(view, raw.decode())
 
     async def free_name(self, view: ReadView) -> str:
+        """Generate a random name that is not in use."""
         while True:
             name = f"{self.kind}_{secrets.token_hex(4)}"
             if await view.get(self._names + name_key(name)) is None:
                 return name
 
     def save(self, view: View, new: T, old: T | None = None) -> None:
-        """Store an entity or group, and what points to it. ``old`` is the previous version."""
+        """Store an entity or group and update its index entries. ``old`` is the previous version."""
         self.put(view, new.id, new)
         before, after = set() if old is None else self._pointers(old), self._pointers(new)
-        for pointer in before - after:
-            view.delete(pointer)
-        for pointer in after - before:
-            view.put(pointer, new.id.encode())
+        for index_key in before - after:
+            view.delete(index_key)
+        for index_key in after - before:
+            view.put(index_key, new.id.encode())
 
     def remove(self, view: View, record: T) -> None:
+        """Delete an entity or group and its index entries."""
         self.delete(view, record.id)
-        for pointer in self._pointers(record):
-            view.delete(pointer)
+        for index_key in self._pointers(record):
+            view.delete(index_key)
 
     async def with_grants(self, view: ReadView, mount: str) -> AsyncIterator[T]:
         """Yield the entities or groups that have KV grants in the mount with this UUID."""
@@ -78,41 +85,44 @@ class Directory(Folder[T]):
 
     async def delete_grants(self, store: Store, mount: str) -> None:
         """Delete all KV grants in the mount with this UUID, in transactions of limited size."""
-        folder = f"{self._grants}{mount}/"
+        prefix = f"{self._grants}{mount}/"
 
-        async def step(txn: Transaction) -> bool:
-            ids = await txn.list(folder, limit=_STEP)
+        async def delete_batch(txn: Transaction) -> bool:
+            ids = await txn.list(prefix, limit=_STEP)
             for id_ in ids:
                 if (record := await self.get(txn, id_)) is not None:
-                    kept = tuple(grant for grant in record.grants if grant.mount != mount)
-                    self.save(txn, replace(record, grants=kept), record)
-                txn.delete(folder + id_)
+                    remaining = tuple(grant for grant in record.grants if grant.mount != mount)
+                    self.save(txn, replace(record, grants=remaining), record)
+                txn.delete(prefix + id_)
             return bool(ids)
 
-        while await store.run(step):
+        while await store.run(delete_batch):
             pass
 
     def _pointers(self, record: T) -> set[str]:
-        """The keys that have the id of an entity or group as their value."""
-        found = {self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)}
-        found |= {f"{self._grants}{grant.mount}/{record.id}" for grant in record.grants}
+        """Return the keys of all index entries that point to a record."""
+        keys = {self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)}
+        keys |= {f"{self._grants}{grant.mount}/{record.id}" for grant in record.grants}
         for alias in record.aliases:
-            found |= {self._aliases + alias.id, f"{self._alias_names}{alias.mount_accessor}/{name_key(alias.name)}"}
-        return found
+            keys |= {self._aliases + alias.id, f"{self._alias_names}{alias.mount_accessor}/{name_key(alias.name)}"}
+        return keys
 
 
 class GroupStore(Directory[Group]):
+    """The groups of a namespace, with their members and their hierarchy."""
+
     def __init__(self, prefix: str) -> None:
         super().__init__(prefix, "group", "group-alias", Group)
         self._groups_of, self._members = f"{prefix}entity-groups/", f"{prefix}group-member/"
 
     async def of_entity(self, view: ReadView, entity_id: str) -> list[str]:
-        """Ids of the groups in which an entity is a direct member."""
+        """Return the IDs of the groups of which an entity is a direct member."""
         raw = await view.get(self._groups_of + entity_id)
         ids: list[str] = [] if raw is None else orjson.loads(raw)
         return ids
 
     async def members(self, view: ReadView, group_id: str) -> list[str]:
+        """Return the IDs of the entities that are direct members of a group."""
         return list(await view.list(f"{self._members}{group_id}/"))
 
     async def join(self, view: View, group_id: str, entity_id: str) -> None:
@@ -122,70 +132,73 @@ class GroupStore(Directory[Group]):
             view.put(f"{self._members}{group_id}/{entity_id}", b"")
 
     async def leave(self, view: View, group_id: str, entity_id: str) -> None:
-        left = [id_ for id_ in await self.of_entity(view, entity_id) if id_ != group_id]
-        if left:
-            view.put(self._groups_of + entity_id, orjson.dumps(left))
+        remaining = [id_ for id_ in await self.of_entity(view, entity_id) if id_ != group_id]
+        if remaining:
+            view.put(self._groups_of + entity_id, orjson.dumps(remaining))
         else:
             view.delete(self._groups_of + entity_id)
         view.delete(f"{self._members}{group_id}/{entity_id}")
 
     async def end_memberships(self, store: Store, accessor: str) -> None:
-        """Remove all members of the external groups of a deleted mount, in steps of limited size."""
-        folder = f"{self._alias_names}{accessor}/"
+        """Remove all members from the external groups of a deleted mount, in transactions of limited size."""
+        prefix = f"{self._alias_names}{accessor}/"
 
-        async def step(txn: Transaction, name: str) -> bool:
-            pointer = await txn.get(folder + name)
-            if pointer is None:  # the group has a new alias
+        async def remove_batch(txn: Transaction, name: str) -> bool:
+            raw_id = await txn.get(prefix + name)
+            if raw_id is None:  # the group has a new alias
                 return False
-            group_id = pointer.decode()
+            group_id = raw_id.decode()
             members = await txn.list(f"{self._members}{group_id}/", limit=_STEP)
             for id_ in members:
                 await self.leave(txn, group_id, id_)
             return bool(members)
 
-        for name in await store.list(folder):
-            while await store.run(step, ATTEMPTS, name):
+        for name in await store.list(prefix):
+            while await store.run(remove_batch, ATTEMPTS, name):
                 pass
 
-    async def fill(self, view: View, group_id: str, wanted: set[str]) -> None:
-        """Set the members of a group to ``wanted``, the ids of existing entities."""
-        present, slices = set(await self.members(view, group_id)), Slices()
-        for id_ in sorted(present ^ wanted):
-            await slices.next()
-            await (self.join if id_ in wanted else self.leave)(view, group_id, id_)
+    async def fill(self, view: View, group_id: str, entity_ids: set[str]) -> None:
+        """Replace the members of a group. All of ``entity_ids`` must exist."""
+        current_ids, yielder = set(await self.members(view, group_id)), Slices()
+        for id_ in sorted(current_ids ^ entity_ids):
+            await yielder.next()
+            await (self.join if id_ in entity_ids else self.leave)(view, group_id, id_)
 
     async def dissolve(self, view: View, group: Group) -> None:
         """Delete a group, and remove it from its members, member groups and parent groups."""
         await self.fill(view, group.id, set())
         for id_ in group.member_groups:
-            if (below := await self.get(view, id_)) is not None:
-                self.save(view, replace(below, parents=_without(below.parents, group.id)), below)
+            if (child := await self.get(view, id_)) is not None:
+                self.save(view, replace(child, parents=_without(child.parents, group.id)), child)
         for id_ in group.parents:
-            if (above := await self.get(view, id_)) is not None:
-                self.save(view, replace(above, member_groups=_without(above.member_groups, group.id)), above)
+            if (parent := await self.get(view, id_)) is not None:
+                self.save(view, replace(parent, member_groups=_without(parent.member_groups, group.id)), parent)
         self.remove(view, group)
 
     async def nest(self, view: View, group: Group, member_groups: tuple[str, ...]) -> Group:
-        """Set the member groups of ``group``. They must exist, and must not contain ``group`` themselves."""
+        """Update the ``parents`` of added and removed member groups, and return ``group`` with its new member groups.
+
+        The caller must save the result. The member groups must exist, and must not contain ``group`` themselves.
+        """
         for id_ in {*group.member_groups, *member_groups}:
-            below = await self.get(view, id_)
-            if below is not None and (id_ in member_groups) != (group.id in below.parents):
-                parents = _without(below.parents, group.id)
+            child = await self.get(view, id_)
+            if child is not None and (id_ in member_groups) != (group.id in child.parents):
+                parents = _without(child.parents, group.id)
                 if id_ in member_groups:
                     parents = tuple(sorted([*parents, group.id]))
-                self.save(view, replace(below, parents=parents, modify_index=below.modify_index + 1), below)
+                self.save(view, replace(child, parents=parents, modify_index=child.modify_index + 1), child)
         return replace(group, member_groups=member_groups)
 
     async def with_parents(self, view: ReadView, ids: Iterable[str]) -> dict[str, Group]:
-        """These groups and their direct and indirect parents, by id."""
+        """Return these groups and all their ancestors, by ID."""
         groups: dict[str, Group] = {}
-        waiting = list(ids)
-        for id_ in waiting:  # grows during the loop
+        queue = list(ids)
+        for id_ in queue:  # grows during the loop
             if id_ not in groups and (group := await self.get(view, id_)) is not None:
                 groups[id_] = group
-                waiting += group.parents
+                queue += group.parents
         return groups
 
 
 def _without(ids: tuple[str, ...], id_: str) -> tuple[str, ...]:
-    return tuple(each for each in ids if each != id_)
+    return tuple(other for other in ids if other != id_)

@@ -1,4 +1,4 @@
-"""``entity`` and its older name ``persona``: entities by id and by name."""
+"""Routes for ``entity`` (formerly ``persona``), which address entities by ID or by name."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class BatchParams(Params):
 class EntityRoutes(Engine):
     @update("entity", "entity/id/{id}", "entity/name/{name:some}")
     async def write_entity(self, req: CoreRequest, p: EntityParams) -> dict[str, Any] | Response:
-        """Create an entity, or change the one with the given id or name. Missing parameters keep their values."""
+        """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values."""
         entities, view, now = req.tenant.identity.entities, req.root, self.clock.time()
         old = await to_change(req, entities, p, "entity not found from id")
         entity = old or Entity(new_id(), p.name or await entities.free_name(view), now, now)
@@ -48,12 +48,12 @@ class EntityRoutes(Engine):
 
     @update("persona", "persona/id/{id}")
     async def write_persona(self, req: CoreRequest, p: PersonaParams) -> dict[str, Any] | Response:
-        """Create or change an entity, like entity."""
+        """Create or update an entity. This is the legacy name of the entity endpoint."""
         return await self.write_entity(req, p)
 
     @read("entity/id/{id}", "entity/name/{name:some}")
     async def read_entity(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
-        """Show an entity with its aliases and groups."""
+        """Read an entity, including its aliases and groups."""
         return await shown(req, await req.tenant.identity.entities.find(req.root, p.id, p.name))
 
     @delete("entity/id/{id}", "entity/name/{name:some}", loses="details")
@@ -65,7 +65,7 @@ class EntityRoutes(Engine):
 
     @update("entity/batch-delete")
     async def delete_entities(self, req: CoreRequest, p: BatchParams) -> None:
-        """Delete several entities. Unknown ids are ignored."""
+        """Delete several entities. Unknown IDs are ignored."""
         if not p.entity_ids:
             raise InvalidRequest("missing entity ids to delete")
         for id_ in p.entity_ids:
@@ -74,7 +74,7 @@ class EntityRoutes(Engine):
 
     @list_("entity/id")
     async def list_entities(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the ids of all entities, with their names and aliases."""
+        """List the IDs of all entities, with their names and aliases."""
         mounts = Mounts(req)
         info: dict[str, Any] = {}
         async for _, entity in req.tenant.identity.entities.items(req.root):
@@ -90,17 +90,18 @@ class EntityRoutes(Engine):
 
     @update("lookup/entity", writes=False)
     async def lookup_entity(self, req: CoreRequest, p: LookupParams) -> dict[str, Any] | None:
-        """Find an entity by its id, its name or an alias."""
+        """Look up an entity by ID, name or alias."""
         entity = await look_up(req.tenant.identity.entities, req.root, p)
         return None if entity is None else await shown(req, entity)
 
 
 def listing(info: dict[str, Any]) -> Response:
+    """Return a list response with ``keys`` and ``key_info``. Raises NotFound if ``info`` is empty."""
     return Response(data={"keys": list(existing(info)), "key_info": info})
 
 
 async def shown(req: CoreRequest, entity: Entity | None) -> dict[str, Any]:
-    """An entity in the format of answers. Raises NotFound if there is none."""
+    """Format an entity for a read response. Raises NotFound if ``entity`` is None."""
     entity = existing(entity)
     mounts = Mounts(req)
     profile = existing(await req.tenant.identity.profile(req.root, entity.id))

@@ -1,4 +1,4 @@
-"""``group``: groups by id and by name, with their members."""
+"""Routes for ``group``, which manage groups and their members by ID or by name."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class GroupParams(Params):
 class GroupRoutes(Engine):
     @update("group", "group/id/{id}", "group/name/{name:some}")
     async def write_group(self, req: CoreRequest, p: GroupParams) -> dict[str, Any] | None:
-        """Create a group, or change the one with the given id or name. Missing parameters keep their values."""
+        """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
         groups, view, now = req.tenant.identity.groups, req.root, self.clock.time()
         old = await to_change(req, groups, p, "invalid group ID")
         kind = _kind(p, old)
@@ -47,7 +47,7 @@ class GroupRoutes(Engine):
 
     @read("group/id/{id}", "group/name/{name:some}")
     async def read_group(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
-        """Show a group and its members."""
+        """Read a group, including its members."""
         return await shown(req, await req.tenant.identity.groups.find(req.root, p.id, p.name))
 
     @delete("group/id/{id}", "group/name/{name:some}", loses="details")
@@ -59,7 +59,7 @@ class GroupRoutes(Engine):
 
     @list_("group/id")
     async def list_groups(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the ids of all groups, with their names, aliases and numbers of members."""
+        """List the IDs of all groups, with their names, aliases and member counts."""
         groups, mounts = req.tenant.identity.groups, Mounts(req)
         info: dict[str, Any] = {}
         async for _, group in groups.items(req.root):
@@ -79,13 +79,15 @@ class GroupRoutes(Engine):
 
     @update("lookup/group", writes=False)
     async def lookup_group(self, req: CoreRequest, p: LookupParams) -> dict[str, Any] | None:
-        """Find a group by its id, its name or its alias."""
+        """Look up a group by ID, name or alias."""
         group = await look_up(req.tenant.identity.groups, req.root, p)
         return None if group is None else await shown(req, group)
 
 
 def _kind(p: GroupParams, old: Group | None) -> str:
-    """``internal`` or ``external``. Raises InvalidRequest if other parameters do not fit."""
+    """Return the group type, ``internal`` or ``external``. Raises InvalidRequest if the type is invalid, would change,
+    or conflicts with other parameters.
+    """
     kind = p.type or (INTERNAL if old is None else old.type)
     if kind not in (INTERNAL, EXTERNAL):
         raise InvalidRequest(f'invalid group type "{kind[:64]}"')
@@ -98,31 +100,31 @@ def _kind(p: GroupParams, old: Group | None) -> str:
     return kind
 
 
-async def _fill(req: CoreRequest, group: Group, wanted: set[str]) -> None:
-    """Replace the entities in a group. Raises InvalidRequest if a new one does not exist."""
+async def _fill(req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
+    """Replace the member entities of a group. Raises InvalidRequest if a new member does not exist."""
     identity, view = req.tenant.identity, req.root
-    for id_ in sorted(wanted.difference(await identity.groups.members(view, group.id))):
+    for id_ in sorted(entity_ids.difference(await identity.groups.members(view, group.id))):
         if await identity.entities.get(view, id_) is None:
             raise MultipleErrors(f'invalid entity ID "{id_[:64]}"')
-    await identity.groups.fill(view, group.id, wanted)
+    await identity.groups.fill(view, group.id, entity_ids)
 
 
 async def _nest(req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
-    """Replace the groups in a group. Raises InvalidRequest if one does not exist, or contains the group itself."""
+    """Replace the member groups of a group. Raises InvalidRequest if one does not exist or would create a cycle."""
     groups, view = req.tenant.identity.groups, req.root
-    above = await groups.with_parents(view, group.parents)
+    ancestors = await groups.with_parents(view, group.parents)
     for id_ in member_groups:
         if id_ == group.id:
             raise MultipleErrors(f'member group ID "{id_[:64]}" is same as the ID of the group')
         if await groups.get(view, id_) is None:
             raise MultipleErrors(f'invalid member group ID "{id_[:64]}"')
-        if id_ in above:
+        if id_ in ancestors:
             raise InvalidRequest(f'cyclic relationship detected for member group ID "{id_}"')
     return await groups.nest(view, group, member_groups)
 
 
 async def shown(req: CoreRequest, group: Group | None) -> dict[str, Any]:
-    """A group in the format of answers. Raises NotFound if there is none."""
+    """Format a group for a read response. Raises NotFound if ``group`` is None."""
     group = existing(group)
     alias: dict[str, Any] = {}
     if group.alias is not None:

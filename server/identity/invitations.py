@@ -1,8 +1,8 @@
 """Invitations: single-use tokens with which a userpass user chooses a password.
 
-An invitation is bound to one account, and only the server says which: a link contains no user name. The account has a
-random password until then, which never leaves the server. Accepting the invitation changes that password, so any other
-change of the password also invalidates the invitation.
+An invitation is bound to one account, which only the server knows: the link contains no username. Until the invitation
+is accepted, the account has a random password that never leaves the server. Accepting the invitation changes that
+password, so any other password change also invalidates the invitation.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from .records import Invitation
 from .sessions import EntityId, password_logins
 
 _LIFETIME_SECONDS: Final = 7 * 86_400
-_ENTITY_ID_LENGTH: Final = 128  # an upper bound; migrated entities may have other IDs than UUIDs
+_ENTITY_ID_LENGTH: Final = 128  # migrated entities may have IDs that are not UUIDs
 _INVALID: Final = "this invitation is not valid: it was used or withdrawn, or has expired"
 
 
@@ -37,7 +37,7 @@ class AcceptParams(InvitationParams):
 class InvitationRoutes(Engine):
     @update("invitation/lookup", auth=False, writes=False)
     async def lookup_invitation(self, req: CoreRequest, p: InvitationParams) -> dict[str, Any]:
-        """Show the account to which an invitation belongs, without using the invitation."""
+        """Read the account to which an invitation belongs, without consuming the invitation."""
         _, invitation, mount = await _pending(req, p.token)
         return _account(req, invitation, mount)
 
@@ -64,8 +64,10 @@ class InvitationRoutes(Engine):
 
 
 def invite(req: CoreRequest, entity_id: str, mount: Mount, username: str, password: str) -> dict[str, Any]:
-    """Store an invitation, which replaces an earlier one of the entity, and return the fields for the response.
-    ``password`` is the random password that the caller has just set for the user."""
+    """Store an invitation, replacing any earlier one for the entity, and return its token and expiry time.
+
+    ``password`` is the random password that the caller has just set for the user.
+    """
     token, expire_time = f"{entity_id}.{random_id()}", req.tenant.clock.time() + _LIFETIME_SECONDS
     invitation = Invitation(_hash(token), mount.entry.accessor, username, password, expire_time)
     req.tenant.identity.invitations.put(req.root, entity_id, invitation)
@@ -73,7 +75,9 @@ def invite(req: CoreRequest, entity_id: str, mount: Mount, username: str, passwo
 
 
 async def _pending(req: CoreRequest, token: str) -> tuple[str, Invitation, Mount]:
-    """Return the entity ID, the invitation and the auth mount for a valid token. Raises InvalidRequest."""
+    """Return the entity ID, the invitation and the auth mount for a token. Raises InvalidRequest if the token is
+    invalid or has expired.
+    """
     identity, entity_id = req.tenant.identity, token.rpartition(".")[0]
     well_formed = token.isascii() and entity_id.replace("-", "").isalnum() and len(entity_id) <= _ENTITY_ID_LENGTH
     invitation = await identity.invitations.get(req.root, entity_id) if well_formed else None

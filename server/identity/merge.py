@@ -1,4 +1,4 @@
-"""``entity/merge``: merge several entities into one."""
+"""The ``entity/merge`` route, which merges several entities into one."""
 
 from __future__ import annotations
 
@@ -26,10 +26,11 @@ class MergeParams(Params):
 class MergeRoutes(Engine):
     @update("entity/merge")
     async def merge_entities(self, req: CoreRequest, p: MergeParams) -> Response | None:
-        """Merge entities into another one. It gets their aliases and groups, and keeps its own policies and metadata.
+        """Merge entities into a target entity, which receives their aliases and groups and keeps its own policies and
+        metadata.
 
-        Tokens of the merged entities then belong to the remaining one. If two entities have an alias on the same mount,
-        you must choose one of the aliases, and can only merge two entities per request.
+        Tokens of the merged entities then belong to the target. If two entities have an alias on the same mount, you
+        must choose which alias to keep, and can only merge two entities per request.
         """
         identity, view = req.tenant.identity, req.root
         if not p.to_entity_id:
@@ -38,76 +39,80 @@ class MergeRoutes(Engine):
             raise InvalidRequest("missing entity ids to merge from")
         if p.to_entity_id in p.from_entity_ids:
             raise InvalidRequest("to_entity_id should not be present in from_entity_ids")
-        into = await identity.entities.get(view, p.to_entity_id)
-        if into is None:
+        target = await identity.entities.get(view, p.to_entity_id)
+        if target is None:
             raise InvalidRequest("entity id to merge to is invalid")
-        others = []
+        sources = []
         for id_ in dict.fromkeys(p.from_entity_ids):
-            other = await identity.entities.get(view, id_)
-            if other is None:
+            source = await identity.entities.get(view, id_)
+            if source is None:
                 raise InvalidRequest("entity id to merge from is invalid")
-            others.append(other)
-        for accessor, number in Counter(alias.mount_accessor for other in others for alias in other.aliases).items():
-            if number > 1:
+            sources.append(source)
+        for accessor, count in Counter(alias.mount_accessor for source in sources for alias in source.aliases).items():
+            if count > 1:
                 raise InvalidRequest(
                     f"mount accessor {accessor} found in multiple fromEntities, merge should be done with one "
                     "fromEntity at a time"
                 )
-        clashes = _clashes(into, others)
-        if clashes and not p.conflicting_alias_ids_to_keep:
-            return _refusal(req, into, clashes)
-        if clashes and len(others) > 1:
+        conflicts = _clashes(target, sources)
+        if conflicts and not p.conflicting_alias_ids_to_keep:
+            return _refusal(req, target, conflicts)
+        if conflicts and len(sources) > 1:
             raise InvalidRequest("to choose between aliases, merge one entity at a time")
-        kept = frozenset(p.conflicting_alias_ids_to_keep)
-        dropped = {_loser(mine, theirs, kept).id for mine, _, theirs in clashes}
-        merged = replace(into, aliases=tuple(alias for alias in into.aliases if alias.id not in dropped))
-        identity.entities.save(view, merged, into)
-        for other in others:
-            merged = await identity.merge(view, merged, other, [a for a in other.aliases if a.id not in dropped])
+        keep_ids = frozenset(p.conflicting_alias_ids_to_keep)
+        drop_ids = {_loser(target_alias, source_alias, keep_ids).id for target_alias, _, source_alias in conflicts}
+        merged = replace(target, aliases=tuple(alias for alias in target.aliases if alias.id not in drop_ids))
+        identity.entities.save(view, merged, target)
+        for source in sources:
+            merged = await identity.merge(view, merged, source, [a for a in source.aliases if a.id not in drop_ids])
         return None
 
 
 Clash = tuple[Alias, Entity, Alias]
-"""An alias, and another entity with its alias on the same mount."""
+"""An alias of the target entity, a source entity, and the source's alias on the same mount."""
 
 
-def _clashes(into: Entity, others: Iterable[Entity]) -> list[Clash]:
-    taken = {alias.mount_accessor: alias for alias in into.aliases}
+def _clashes(target: Entity, sources: Iterable[Entity]) -> list[Clash]:
+    """Return the pairs of aliases that the target and a source entity have on the same mount."""
+    by_mount = {alias.mount_accessor: alias for alias in target.aliases}
     return [
-        (taken[alias.mount_accessor], other, alias)
-        for other in others
-        for alias in other.aliases
-        if alias.mount_accessor in taken
+        (by_mount[alias.mount_accessor], source, alias)
+        for source in sources
+        for alias in source.aliases
+        if alias.mount_accessor in by_mount
     ]
 
 
-def _loser(mine: Alias, theirs: Alias, kept: frozenset[str]) -> Alias:
-    if mine.id not in kept and theirs.id not in kept:
+def _loser(target_alias: Alias, source_alias: Alias, keep_ids: frozenset[str]) -> Alias:
+    """Return the conflicting alias that is not in ``keep_ids``. Raises InvalidRequest unless exactly one of the two is
+    kept.
+    """
+    if target_alias.id not in keep_ids and source_alias.id not in keep_ids:
         raise InvalidRequest(
             "conflicting mount accessors in following alias IDs and neither were present in "
-            f"conflicting_alias_ids_to_keep: {theirs.id}, {mine.id}"
+            f"conflicting_alias_ids_to_keep: {source_alias.id}, {target_alias.id}"
         )
-    if mine.id in kept and theirs.id in kept:
-        raise InvalidRequest(f"only one of the conflicting alias IDs can be kept: {theirs.id}, {mine.id}")
-    return theirs if mine.id in kept else mine
+    if target_alias.id in keep_ids and source_alias.id in keep_ids:
+        raise InvalidRequest(f"only one of the conflicting alias IDs can be kept: {source_alias.id}, {target_alias.id}")
+    return source_alias if target_alias.id in keep_ids else target_alias
 
 
-def _refusal(req: CoreRequest, into: Entity, clashes: list[Clash]) -> Response:
-    """The answer with the conflicting aliases."""
+def _refusal(req: CoreRequest, target: Entity, conflicts: list[Clash]) -> Response:
+    """Build the 400 response that lists the conflicting aliases."""
     mounts = Mounts(req)
     lines = [
         "toEntity and at least one fromEntity have aliases with the same mount accessor, repeat the merge request "
         "specifying exactly one fromEntity, clashes: "
     ]
-    told: dict[str, dict[str, Any]] = {}
-    for mine, other, theirs in clashes:
+    details: dict[str, dict[str, Any]] = {}
+    for target_alias, source, source_alias in conflicts:
         lines.append(
-            f"mountAccessor: {mine.mount_accessor}, toEntity ID: {into.id}, fromEntity ID: {other.id}, "
-            f"conflicting toEntity alias ID: {mine.id}, conflicting fromEntity alias ID: {theirs.id}"
+            f"mountAccessor: {target_alias.mount_accessor}, toEntity ID: {target.id}, fromEntity ID: {source.id}, "
+            f"conflicting toEntity alias ID: {target_alias.id}, conflicting fromEntity alias ID: {source_alias.id}"
         )
-        for alias, entity in ((mine, into), (theirs, other)):
-            place = mounts.describe(alias)
-            told[alias.id] = {"alias": alias.name, "entity": entity.name, "entity_id": entity.id,
-                              "mount": place["mount_type"], "mount_path": place["mount_path"]}  # fmt: skip
+        for alias, entity in ((target_alias, target), (source_alias, source)):
+            mount = mounts.describe(alias)
+            details[alias.id] = {"alias": alias.name, "entity": entity.name, "entity_id": entity.id,
+                              "mount": mount["mount_type"], "mount_path": mount["mount_path"]}  # fmt: skip
     error = MultipleErrors(*lines)
-    return Response(status=400, data={"errors": error.messages, "data": list(told.values())}, bare=True)
+    return Response(status=400, data={"errors": error.messages, "data": list(details.values())}, bare=True)

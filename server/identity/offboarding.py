@@ -41,13 +41,14 @@ from .sessions import (
 )
 
 _MAX_SECRETS: Final = 1000
-_MAX_LEASES: Final = 1000  # for which the response waits
+_MAX_LEASES: Final = 1000  # The response waits for at most this many leases to be revoked.
 _LEASE_WAIT_SECONDS: Final = 20.0  # well below the timeout of clients
 _CONCURRENT_REVOCATIONS: Final = 8
 _STILL_PENDING: Final = "its revocation has not finished yet, and continues in the background"
 
 Remaining = list[dict[str, str]]
-"""What was not revoked: its ``kind``, its ``name`` (empty if the caller may not see it) and the ``reason``."""
+"""The items that were not revoked, each with a ``kind``, a ``name`` (empty if the caller may not see it) and a
+``reason``."""
 
 
 class OffboardingRoutes(AssignmentRoutes):
@@ -92,8 +93,11 @@ class OffboardingRoutes(AssignmentRoutes):
         return Response(report, warnings=warnings)
 
     async def _applications(self, req: CoreRequest, entity: Entity) -> Remaining:
-        """Report the sessions that OIDC clients keep themselves. Authorization codes and access tokens need no step of
-        their own, because they are only accepted while their entity exists."""
+        """Report the OIDC clients that may still hold their own session for the entity.
+
+        Authorization codes and access tokens need no separate step, because they are only accepted while their entity
+        exists.
+        """
         profile = existing(await req.tenant.identity.profile(req.root, entity.id))
         subrequests = FurtherRequests(req)
         reason = "the application may have its own session, and ID tokens stay valid until they expire"
@@ -111,14 +115,14 @@ def _item(kind: str, name: str, reason: str) -> dict[str, str]:
 async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str], list[str]]:
     """Return the secrets that the entity can read and the caller may see, and warnings if that list is incomplete."""
     # The search runs outside the transaction, which would otherwise conflict with every new secret.
-    outside = replace(req, root=req.tenant.store, after_commit=None)  # type: ignore[arg-type]
+    non_txn_req = replace(req, root=req.tenant.store, after_commit=None)  # type: ignore[arg-type]
     try:
         query = {"readable_by": entity.id, "limit": _MAX_SECRETS}
-        found = await FurtherRequests(outside).ask("read", "sys/search", query)
+        response = await FurtherRequests(non_txn_req).ask("read", "sys/search", query)
     except PermissionDenied:
-        needed = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
-        return [], [f"The secrets that this user could read are not listed. That needs {needed}."]
-    return found.data["keys"], list(found.warnings)
+        permissions = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
+        return [], [f"The secrets that this user could read are not listed. That needs {permissions}."]
+    return response.data["keys"], list(response.warnings)
 
 
 async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
@@ -163,9 +167,12 @@ async def _disable_webhooks(req: CoreRequest, entity: Entity, remaining: Remaini
 
 
 async def _leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tuple[list[tuple[str, str]], bool]:
-    """Return the namespace ID and lease ID of the leases of these tokens and their descendants, and whether that is all
-    of them. Descendants can belong to other entities and namespaces."""
-    tenant, slices = req.tenant, Slices()
+    """Return the (namespace ID, lease ID) pairs of the leases of these tokens and their descendants, and whether the
+    list is complete.
+
+    Descendants can belong to other entities and namespaces.
+    """
+    tenant, yielder = req.tenant, Slices()
     keys = [token.key for token in tokens]
     seen, leases = set(keys), list[tuple[str, str]]()
     while keys and len(leases) <= _MAX_LEASES:
@@ -174,27 +181,33 @@ async def _leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tuple[list[
         children = set(await req.root.list(tenant.tokens.children(key))) - seen
         seen |= children
         keys += children
-        await slices.next()
+        await yielder.next()
     return leases[:_MAX_LEASES], len(leases) <= _MAX_LEASES
 
 
 def _lease_name(req: CoreRequest, namespace_id: str, lease_id: str) -> str:
-    """Return a lease's ID with its relative namespace path if the caller may list it, and otherwise an empty string."""
-    own = req.tenant.namespace
-    namespace = own if namespace_id == own.id else req.tenant.namespaces.live.get(namespace_id)
+    """Return a lease ID, prefixed with its relative namespace path, if the caller may list the lease, and ""
+    otherwise.
+    """
+    current = req.tenant.namespace
+    namespace = current if namespace_id == current.id else req.tenant.namespaces.live.get(namespace_id)
     if namespace is None:
         return ""
-    below, folder = namespace.path.removeprefix(own.path), lease_id.rpartition("/")[0]
-    return below + lease_id if FurtherRequests(req).may("list", f"sys/leases/lookup/{folder}/", below=below) else ""
+    relative_path, prefix = namespace.path.removeprefix(current.path), lease_id.rpartition("/")[0]
+    return (
+        relative_path + lease_id
+        if FurtherRequests(req).may("list", f"sys/leases/lookup/{prefix}/", below=relative_path)
+        else ""
+    )
 
 
 async def _revoke_leases(
     req: CoreRequest, leases: Mapping[tuple[str, str], dict[str, str]], remaining: Remaining, report: dict[str, Any]
 ) -> None:
     """Revoke leases for a limited time, and update ``report`` with the result."""
-    tenant, queue, left = req.tenant, deque(leases), dict(leases)
+    tenant, queue, pending = req.tenant, deque(leases), dict(leases)
 
-    async def work() -> None:
+    async def worker() -> None:
         while queue:
             namespace_id, lease_id = lease = queue.popleft()
             try:
@@ -202,13 +215,15 @@ async def _revoke_leases(
                 revocations = tenant.revocations if is_own else await tenant.namespaces.revocations(namespace_id)
                 if revocations is not None:
                     await revocations.revoke(lease_id)
-                del left[lease]
+                del pending[lease]
             except CaveauError as error:
                 cause = str(error) if leases[lease]["name"] else "its revocation failed"
-                left[lease] = leases[lease] | {"reason": f"{cause}; the server keeps trying"}
+                pending[lease] = leases[lease] | {"reason": f"{cause}; the server keeps trying"}
 
     if queue:
         # The tasks are not cancelled at the timeout, because that would interrupt a call to another system.
-        workers = [tenant.begin(work(), "revoke leases of an offboarded user") for _ in range(_CONCURRENT_REVOCATIONS)]
+        workers = [
+            tenant.begin(worker(), "revoke leases of an offboarded user") for _ in range(_CONCURRENT_REVOCATIONS)
+        ]
         await asyncio.wait(workers, timeout=_LEASE_WAIT_SECONDS)
-    report.update(not_revoked=[*remaining, *left.values()], revoked_leases=len(leases) - len(left))
+    report.update(not_revoked=[*remaining, *pending.values()], revoked_leases=len(leases) - len(pending))

@@ -1,5 +1,7 @@
-"""The stored records of identity, entities with their aliases, and groups; and ``Profile``, which combines them. Times
-are in seconds since the epoch."""
+"""The stored identity records (entities, aliases and groups), and ``Profile``, which combines them.
+
+Times are in seconds since the epoch.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ def new_id() -> str:
 
 
 def name_key(name: str) -> str:
-    """The hash of a name for use in keys: BLAKE2b (RFC 7693) with 160 bits, of the name in lower case."""
+    """Hash a name for use in storage keys: 160-bit BLAKE2b (RFC 7693) of the lowercased name."""
     return hashlib.blake2b(name.lower().encode("utf-8", "surrogatepass"), digest_size=20).hexdigest()
 
 
@@ -38,13 +40,15 @@ def _stored_values(raw: bytes) -> dict[str, Any]:
 
 
 def shown_policies(record: Entity | Group) -> tuple[str, ...]:
-    """The names of its policies as a client has written them. Terraform would otherwise change upper case for ever."""
+    """Return the policy names of a record as the client wrote them. Terraform would otherwise report a perpetual diff
+    for uppercase names.
+    """
     return record.written_policies or record.policies
 
 
 @dataclass(frozen=True, slots=True)
 class Alias:
-    """The name of an entity in an auth mount. For a group, the name of the group there."""
+    """The name of an entity or group in an auth mount."""
 
     id: str
     name: str
@@ -69,34 +73,36 @@ class Entity(StoredRecord):
     disabled: bool = False
     aliases: tuple[Alias, ...] = ()
     merged: tuple[str, ...] = ()  # ids of entities that were merged into this one
-    written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see shown_policies
+    written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see display_policies
     grants: tuple[KvGrant, ...] = later_field((), ignorable=True)  # they only add access, so ignoring them is safe
 
     def alias(self, id_: str) -> Alias | None:
         return next((alias for alias in self.aliases if alias.id == id_), None)
 
     def alias_on(self, accessor: str) -> Alias | None:
+        """Return the entity's alias on the mount with this accessor, or None."""
         return next((alias for alias in self.aliases if alias.mount_accessor == accessor), None)
 
     def without(self, id_: str) -> Entity:
+        """Return a copy of the entity without the alias with this ID."""
         return replace(self, aliases=tuple(alias for alias in self.aliases if alias.id != id_))
 
     def holding(self, alias: Alias) -> Entity:
-        """Add ``alias`` to the entity, or replace the one with the same id."""
+        """Return a copy of the entity with ``alias`` added, or replacing the one with the same ID."""
         if self.alias(alias.id) is None:
             return replace(self, aliases=(*self.aliases, alias))
-        return replace(self, aliases=tuple(alias if each.id == alias.id else each for each in self.aliases))
+        return replace(self, aliases=tuple(alias if old.id == alias.id else old for old in self.aliases))
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
         values = _stored_values(raw)
-        aliases = tuple(from_stored(Alias, tuples(each)) for each in values["aliases"])
+        aliases = tuple(from_stored(Alias, tuples(alias)) for alias in values["aliases"])
         return from_stored(cls, values | {"aliases": aliases})
 
 
 @dataclass(frozen=True, slots=True)
 class Group(StoredRecord):
-    """A group of entities. Its members are stored separately, so that many can join at the same time."""
+    """A group of entities. Memberships are stored separately, so that many entities can join concurrently."""
 
     id: str
     name: str
@@ -109,7 +115,7 @@ class Group(StoredRecord):
     parents: tuple[str, ...] = ()
     alias: Alias | None = None
     modify_index: int = 0
-    written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see shown_policies
+    written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see display_policies
     grants: tuple[KvGrant, ...] = later_field((), ignorable=True)  # they only add access, so ignoring them is safe
 
     merged: ClassVar[tuple[str, ...]] = ()  # groups cannot be merged
@@ -137,10 +143,11 @@ class Invitation(StoredRecord):
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """The data about a token's entity that a request needs. It also provides the values for policy templates.
+    """An entity with its groups, policies and aliases, as a request needs them. It also provides the values for policy
+    templates.
 
-    ``groups`` has all groups of the entity, direct and inherited. ``compiled`` is a cache for derived data, which is
-    valid as long as the profile.
+    ``groups`` has all groups of the entity, direct and inherited. ``compiled`` caches derived data, which stays valid
+    for as long as the profile does.
     """
 
     entity: Entity
@@ -152,7 +159,9 @@ class Profile:
 
     @classmethod
     def of(cls, entity: Entity, groups: Mapping[str, Group], direct: Iterable[str]) -> Profile:
-        """``groups`` has all groups of the entity by id. ``direct`` has the ids of those with direct membership."""
+        """Build a profile. ``groups`` maps IDs to all of the entity's groups, and ``direct`` has the IDs of those with
+        direct membership.
+        """
         ids = set(direct)
         names = {*entity.policies, *(name for group in groups.values() for name in group.policies)}
         return cls(

@@ -93,12 +93,12 @@ def password_logins(req: CoreRequest, entity: Entity) -> list[tuple[Mount, Alias
 
 async def tokens_of(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
     """Return all stored tokens of an entity and of those that were merged into it, even expired ones."""
-    tenant, tokens, slices = req.tenant, list[TokenEntry](), Slices()
+    tenant, tokens, yielder = req.tenant, list[TokenEntry](), Slices()
     ids = (entity.id, *entity.merged)
     for key in await tenant.tokens.by_entity.keys(tenant.store, req.root, tenant.namespace.prefix, ids):
         if (token := await tenant.tokens.by_key(req.root, key)) is not None:
             tokens.append(token)
-        await slices.next()
+        await yielder.next()
     return tokens
 
 
@@ -129,8 +129,9 @@ async def revoke_as_caller(req: CoreRequest, sessions: Sequence[TokenEntry]) -> 
 
 
 async def revoke_after_password_change(req: CoreRequest, username: str) -> None:
-    """Revoke the other sessions of a user of the request's auth mount. The caller has proved that it knows the user's
-    password, which is the authorization for this."""
+    """Revoke the other sessions of a user of the request's auth mount. The caller is authorized because it has proved
+    that it knows the user's password.
+    """
     entity = await req.tenant.identity.entities.by_alias(req.root, req.mount.entry.accessor, username)
     if entity is not None:
         await _revoke(req, await other_sessions(req, entity))
@@ -156,16 +157,18 @@ async def _revoke(req: CoreRequest, sessions: Sequence[TokenEntry]) -> None:
 
 async def caller_lineage(req: CoreRequest) -> set[str]:
     """Return the keys of the caller's token and its ancestors. Revoking any of them would revoke the caller."""
-    keys, token, slices = {req.caller.key}, req.token, Slices()
+    keys, token, yielder = {req.caller.key}, req.token, Slices()
     while token is not None and token.parent:
         keys.add(token.parent)
         token = await req.tenant.tokens.by_key(req.root, token.parent)
-        await slices.next()
+        await yielder.next()
     return keys
 
 
 async def _selected(req: CoreRequest, entity: Entity, p: RevokeParams) -> list[TokenEntry]:
-    """Return the sessions that a request wants to revoke. Raises InvalidRequest."""
+    """Return the sessions that a revoke request selects. Raises InvalidRequest unless it has either a valid accessor or
+    ``all``.
+    """
     if bool(p.accessor) == p.all:
         raise InvalidRequest("provide either accessor or all=true")
     if p.all:
@@ -177,10 +180,11 @@ async def _selected(req: CoreRequest, entity: Entity, p: RevokeParams) -> list[T
 
 
 async def _own_entity(req: CoreRequest, lease_op: str, lease_path: str) -> Entity:
-    """Return the caller's entity, if the caller may manage its sessions. Raises PermissionDenied and InvalidRequest.
+    """Return the caller's entity if the caller may manage its sessions.
 
-    Many machines can share an entity, so having one is not enough. The caller needs a rule for the request's path, or
-    permission for the leases of its own userpass logins, which is what the UI of earlier releases granted.
+    Many machines can share an entity, so having one is not enough. The caller needs a policy rule for the request's
+    path, or permission for the leases of its own userpass logins, which is what the UI of earlier releases granted.
+    Raises PermissionDenied otherwise, and InvalidRequest if the token has no entity.
     """
     tenant, caller = req.tenant, req.caller
     if not caller.entity_id or caller.namespace != tenant.namespace.token_id:
@@ -196,8 +200,9 @@ async def _own_entity(req: CoreRequest, lease_op: str, lease_path: str) -> Entit
 
 
 async def _listing(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response:
+    """Build the response that lists sessions, marking the caller's as current."""
     current = await caller_lineage(req)
-    described = [
+    entries = [
         {
             "accessor": session.accessor,
             "browser": session.browser,
@@ -210,4 +215,4 @@ async def _listing(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response
         for session in sessions[:_MAX_LISTED]
     ]
     warnings = [f"Only the newest {_MAX_LISTED} sessions are listed."] if len(sessions) > _MAX_LISTED else []
-    return Response({"sessions": described, "total": len(sessions)}, warnings=warnings)
+    return Response({"sessions": entries, "total": len(sessions)}, warnings=warnings)

@@ -36,15 +36,15 @@ from .directory import Directory, GroupStore
 from .mfa.store import MfaStore
 from .records import EXTERNAL, Alias, Entity, Invitation, Profile, new_id
 
-_REMEMBERED = 2000  # number of cached profiles; each also caches a part of its tokens' ACLs
+_REMEMBERED = 2000  # number of cached profiles; each also caches part of its tokens' ACLs
 
 Known = tuple[Profile, list[tuple[str, bytes | None]], Watch]
-"""A profile, the stored entries from which it was created, and watches that tell whether they have changed. There are
-no watches (empty list) if the entries were read in a transaction."""
+"""A profile, the storage entries that it was built from, and the watches that detect changes to them. The list of
+watches is empty if the entries were read in a transaction."""
 
 
 class _Recorded:
-    """Reads from ``view``, and remembers the entries."""
+    """A view that records every entry that is read through it."""
 
     def __init__(self, view: ReadView) -> None:
         self.entries: list[tuple[str, bytes | None]] = []
@@ -58,8 +58,11 @@ class _Recorded:
 
 
 class IdentityStore:
-    """Finds the entities of logins, merges and deletes entities. ``prefix`` is that of the namespace's keys. When a
-    login creates an entity, ``on_creation`` is called after the commit, with the mount."""
+    """The entities and groups of a namespace. It resolves the entity of a login, and merges and deletes entities.
+
+    ``prefix`` is the namespace's storage prefix. When a login creates an entity, ``on_creation`` is called with the
+    mount after the commit.
+    """
 
     def __init__(self, prefix: str, clock: Clock, on_creation: Callable[[MountEntry], None]) -> None:
         self.mfa = MfaStore(prefix)
@@ -72,18 +75,18 @@ class IdentityStore:
         self._on_creation = on_creation
         self._profiles: dict[str, Known] = {}
 
-    # For requests and logins
+    # Lookups for requests and logins
 
     async def profile(self, view: ReadView, entity_id: str) -> Profile | None:
-        """The profile of an entity. The result is the same object as long as nothing in it changes.
+        """Return an entity's profile, or None if the entity no longer exists. For a merged entity, return the profile
+        of the merge target.
 
-        None if the entity no longer exists. If it was merged, this is the profile of the entity into which it was
-        merged. A transaction may be rolled back, so a profile from one is only used again if its entries are still
-        there.
+        Profiles are cached, and the same object is returned as long as nothing in it changes. A transaction may be
+        rolled back, so a profile that was read in one is only reused if its entries are still current.
         """
-        known, store = self._profiles.get(entity_id), view if isinstance(view, Store) else None
-        if known is not None:
-            profile, stored, watch = known
+        cached, store = self._profiles.get(entity_id), view if isinstance(view, Store) else None
+        if cached is not None:
+            profile, stored, watch = cached
             if store is None:
                 if all([await view.get(key) is raw for key, raw in stored]):
                     return profile
@@ -93,28 +96,28 @@ class IdentityStore:
                     self._profiles[entity_id] = profile, stored, watch
                 if unchanged(watch):
                     return profile
-        found, stored = await self._resolve(view, entity_id)
-        if found is None:
+        resolved, stored = await self._resolve(view, entity_id)
+        if resolved is None:
             self._profiles.pop(entity_id, None)
             return None
-        if known is not None and stored == known[1]:
-            found = known[0]  # unchanged, but its entries had left the cache
-        elif known is None and len(self._profiles) >= _REMEMBERED:
+        if cached is not None and stored == cached[1]:
+            resolved = cached[0]  # unchanged, but its entries had been evicted from the storage cache
+        elif cached is None and len(self._profiles) >= _REMEMBERED:
             del self._profiles[next(iter(self._profiles))]
-        self._profiles[entity_id] = found, stored, [] if store is None else store.watch(stored)
-        return found
+        self._profiles[entity_id] = resolved, stored, [] if store is None else store.watch(stored)
+        return resolved
 
     async def _resolve(self, view: ReadView, entity_id: str) -> tuple[Profile | None, list[tuple[str, bytes | None]]]:
-        """The profile of an entity, and the entries from which it was created."""
-        read = _Recorded(view)
-        entity = await self.entities.get(read, entity_id)
-        if entity is None and (into := await read.get(self._merged + entity_id)) is not None:
-            entity = await self.entities.get(read, into.decode())
+        """Read an entity's profile from storage, and return it with the entries that were read."""
+        recorder = _Recorded(view)
+        entity = await self.entities.get(recorder, entity_id)
+        if entity is None and (target_id := await recorder.get(self._merged + entity_id)) is not None:
+            entity = await self.entities.get(recorder, target_id.decode())
         if entity is None:
-            return None, read.entries
-        direct = await self.groups.of_entity(read, entity.id)
-        groups = await self.groups.with_parents(read, direct)
-        return Profile.of(entity, groups, direct), read.entries
+            return None, recorder.entries
+        direct = await self.groups.of_entity(recorder, entity.id)
+        groups = await self.groups.with_parents(recorder, direct)
+        return Profile.of(entity, groups, direct), recorder.entries
 
     async def login(
         self,
@@ -123,17 +126,18 @@ class IdentityStore:
         alias_name: str,
         alias_meta: Mapping[str, str] = NOTHING,
         group_aliases: Iterable[str] | None = None,
-        custom: Mapping[str, str] = NOTHING,
+        custom_metadata: Mapping[str, str] = NOTHING,
     ) -> Profile:
-        """The entity for ``alias_name`` on ``mount``. It is created if it does not exist, with ``custom`` metadata.
+        """Return the profile for a login as ``alias_name`` on ``mount``, creating the entity and alias (with
+        ``custom_metadata``) if needed.
 
-        Updates the metadata of the alias, and the entity's external groups of this mount, unless ``group_aliases`` is
-        None. Writes nothing if nothing has changed. Raises PermissionDenied if the entity is disabled.
+        Updates the alias metadata and, unless ``group_aliases`` is None, the entity's external groups for this mount.
+        Writes nothing if nothing has changed. Raises PermissionDenied if the entity is disabled.
         """
         profile = await self.owner(txn, mount.accessor, alias_name)
         now = self._clock.time()
         if profile is None:
-            alias = Alias(new_id(), alias_name, mount.accessor, now, now, dict(alias_meta), dict(custom))
+            alias = Alias(new_id(), alias_name, mount.accessor, now, now, dict(alias_meta), dict(custom_metadata))
             entity = Entity(new_id(), await self.entities.free_name(txn), now, now, aliases=(alias,))
             self.entities.save(txn, entity)
             on_commit(txn, lambda: self._on_creation(mount))
@@ -142,14 +146,14 @@ class IdentityStore:
             if entity.disabled:
                 raise PermissionDenied
             # No login can confirm a membership in an external group whose alias was deleted.
-            ended = [group.id for group in profile.direct if group.type == EXTERNAL and group.alias is None]
-            for id_ in ended:
+            stale_groups = [group.id for group in profile.direct if group.type == EXTERNAL and group.alias is None]
+            for id_ in stale_groups:
                 await self.groups.leave(txn, id_, entity.id)
-            known = profile.aliases.get(mount.accessor)
-            if known is not None and known.metadata != alias_meta:
-                known = replace(known, metadata=dict(alias_meta), last_update_time=now)
-                self.entities.save(txn, entity.holding(known), entity)
-            elif group_aliases is None and not ended:
+            stored_alias = profile.aliases.get(mount.accessor)
+            if stored_alias is not None and stored_alias.metadata != alias_meta:
+                stored_alias = replace(stored_alias, metadata=dict(alias_meta), last_update_time=now)
+                self.entities.save(txn, entity.holding(stored_alias), entity)
+            elif group_aliases is None and not stale_groups:
                 return profile
         if group_aliases is not None:
             await self.refresh_groups(txn, mount, entity.id, group_aliases)
@@ -158,23 +162,23 @@ class IdentityStore:
         return profile
 
     async def owner(self, view: ReadView, accessor: str, name: str) -> Profile | None:
-        """The entity that has the alias ``name`` on an auth mount."""
+        """Return the profile of the entity that has the alias ``name`` on an auth mount, or None."""
         entity = await self.entities.by_alias(view, accessor, name)
         return None if entity is None else await self.profile(view, entity.id)
 
     async def refresh_groups(self, txn: View, mount: MountEntry, entity_id: str, group_aliases: Iterable[str]) -> None:
-        """Set the external groups of an entity for this mount, given their names there."""
-        now = await self.groups.of_entity(txn, entity_id)
-        named = [await self.groups.by_alias(txn, mount.accessor, name) for name in group_aliases]
-        wanted = {group.id for group in named if group is not None}
-        for id_ in now:
+        """Set an entity's external groups for this mount to those whose aliases are named in ``group_aliases``."""
+        current_ids = await self.groups.of_entity(txn, entity_id)
+        groups = [await self.groups.by_alias(txn, mount.accessor, name) for name in group_aliases]
+        desired_ids = {group.id for group in groups if group is not None}
+        for id_ in current_ids:
             group = await self.groups.get(txn, id_)
-            if id_ not in wanted and group and group.alias and group.alias.mount_accessor == mount.accessor:
+            if id_ not in desired_ids and group and group.alias and group.alias.mount_accessor == mount.accessor:
                 await self.groups.leave(txn, id_, entity_id)
-        for id_ in wanted.difference(now):
+        for id_ in desired_ids.difference(current_ids):
             await self.groups.join(txn, id_, entity_id)
 
-    # Changes
+    # Deleting and merging
 
     async def delete(self, view: View, entity: Entity) -> None:
         """Delete an entity with its aliases and its memberships. Its tokens become invalid."""
@@ -184,18 +188,18 @@ class IdentityStore:
         self.invitations.delete(view, entity.id)
         self.entities.remove(view, entity)
 
-    async def merge(self, view: View, into: Entity, other: Entity, kept: Iterable[Alias]) -> Entity:
-        """Merge ``other`` into ``into``, with the aliases in ``kept``. Returns the changed ``into``.
+    async def merge(self, view: View, target: Entity, source: Entity, aliases: Iterable[Alias]) -> Entity:
+        """Merge ``source`` into ``target``, moving only ``aliases``, and return the updated target.
 
-        The groups and tokens of ``other`` then belong to ``into``. So do its keys for MFA methods for which ``into``
+        The target also receives the source's groups and tokens, and its TOTP keys for the methods for which the target
         has none.
         """
-        groups = await self.groups.of_entity(view, other.id)
-        await self.mfa.move_secrets(view, other.id, into.id)
-        await self.delete(view, other)
-        moved = (replace(alias, merged_from=(*alias.merged_from, other.id)) for alias in kept)
-        merged = (*into.merged, other.id, *other.merged)
-        self.entities.save(view, new := replace(into, aliases=(*into.aliases, *moved), merged=merged), into)
+        groups = await self.groups.of_entity(view, source.id)
+        await self.mfa.move_secrets(view, source.id, target.id)
+        await self.delete(view, source)
+        moved = (replace(alias, merged_from=(*alias.merged_from, source.id)) for alias in aliases)
+        merged = (*target.merged, source.id, *source.merged)
+        self.entities.save(view, new := replace(target, aliases=(*target.aliases, *moved), merged=merged), target)
         for id_ in groups:
-            await self.groups.join(view, id_, into.id)
+            await self.groups.join(view, id_, target.id)
         return new

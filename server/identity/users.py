@@ -1,4 +1,4 @@
-"""Creates people who log in with a password, and resets their passwords. Each step is a subrequest."""
+"""Creates userpass users and resets their passwords. Each step is a subrequest."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class UserRoutes(Engine):
         policies = [*p.policies, await _own_account_policy(subrequests, mount)]
         entity = await subrequests.ask("update", "identity/entity", {"name": p.name, "policies": policies})
         entity_id: str = entity.data["id"]
-        # Writing the alias would take it away from its entity, together with that entity's logins.
+        # Writing the alias would move it away from its current entity, together with that entity's logins.
         if await req.tenant.identity.entities.by_alias(req.root, mount.entry.accessor, username) is not None:
             raise InvalidRequest(f"another entity still has the alias {username} at {mount.point}; offboard it first")
         alias = {"name": username, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
@@ -104,7 +104,7 @@ class UserRoutes(Engine):
         sessions = await other_sessions(req, entity)
         await revoke_as_caller(req, sessions)
         response = Response(result | {"revoked_sessions": len(sessions)})
-        # Most users have tried several passwords before they ask for a new one.
+        # Most users have tried several passwords, and may be locked out, before they request a new one.
         try:
             unlock = f"sys/locked-users/{mount.entry.accessor}/unlock/{username}"
             await subrequests.ask("update", unlock, handler=nothing)
@@ -127,7 +127,9 @@ def _choose_mount(mounts: list[Mount], path: str) -> Mount:
 
 
 async def _set_password(req: CoreRequest, entity_id: str, mount: Mount, username: str, chosen: str) -> dict[str, Any]:
-    """Write the user with the ``chosen`` password, or with a random one and an invitation. Returns the response."""
+    """Write the userpass user with the ``chosen`` password, or with a random one and an invitation. Returns the
+    response data.
+    """
     password = chosen or random_id()
     data = {"password": password, "must_change_password": bool(chosen)}
     await FurtherRequests(req).ask("update", f"{mount.point}users/{username}", data)
@@ -156,7 +158,7 @@ async def _own_account_policy(subrequests: FurtherRequests, mount: Mount) -> str
         "identity/mfa/method/totp/": '"list"',
         "identity/mfa/method/totp/generate": '"update"',
     }
-    text = "".join(f'path "{path}" {{\n  capabilities = [{allowed}]\n}}\n' for path, allowed in rules.items())
+    text = "".join(f'path "{path}" {{\n  capabilities = [{capabilities}]\n}}\n' for path, capabilities in rules.items())
     base = re.sub(r"\W+", "-", mount.entry.path, flags=re.ASCII).lower() + "own-login"
     for number in range(1, _MAX_POLICY_NAME_ATTEMPTS):
         name = f"{base}-{number}" if number > 1 else base

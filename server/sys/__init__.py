@@ -1,1 +1,1 @@
-"""The ``sys/`` API. Each file has one resource, and ``System`` combines their routes."""
+"""The ``sys/`` API. Each module defines the routes of one resource, and ``System`` combines them."""

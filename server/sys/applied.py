@@ -1,8 +1,8 @@
-"""``sys/applied``: what the server knows of the files that describe it.
+"""``sys/applied``: the server's state for declarative configuration.
 
-``status`` shows the folders that it watches. The rest is for ``caveau apply``, which notes here which values it has
-written that the server does not show, such as passwords. The server keeps a keyed hash of each. So ``apply`` notices
-when such a value has changed in the files, and nobody can read it here.
+``status`` reports on the watched directories. The other routes are for ``caveau apply``, which records here the
+write-only values that it has set, such as passwords. The server stores only a keyed hash of each, so ``apply`` can
+detect that a value has changed in the files, but nobody can read it back.
 """
 
 from __future__ import annotations
@@ -43,56 +43,60 @@ class AppliedRoutes(SystemRoutes):
 
     @read("applied/status", in_namespaces=True)
     async def applied_status(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show the folders with files that describe this namespace, and how it differs from them."""
-        here = req.tenant.namespace.path
-        return {"folders": [each.shown() for each in self.server.watched_folders if each.namespace == here]}
+        """List the watched configuration directories for this namespace, and how the namespace differs from them."""
+        namespace_path = req.tenant.namespace.path
+        return {
+            "folders": [status.shown() for status in self.server.watched_folders if status.namespace == namespace_path]
+        }
 
     @update("applied", sudo=True, in_namespaces=True)
     async def note_applied(self, req: CoreRequest, p: Objects) -> None:
-        """Remember the values of fields, as keyed hashes. An object without fields is forgotten."""
-        key_at, folder = _places(req)
-        key = await req.root.get(key_at)
+        """Record the applied values of fields, as keyed hashes. An object without fields is removed."""
+        key_path, prefix = _places(req)
+        key = await req.root.get(key_path)
         if key is None:
             key = secrets.token_bytes(32)
-            req.root.put(key_at, key)
-        slices = Slices()
+            req.root.put(key_path, key)
+        yielder = Slices()
         for name, fields in _checked(p).items():
-            place = folder + _digest(key, name)
+            path = prefix + _digest(key, name)
             if fields:
-                req.root.put(place, orjson.dumps(_hashes(key, name, fields)))
+                req.root.put(path, orjson.dumps(_hashes(key, name, fields)))
             else:
-                req.root.delete(place)
-            await slices.next()
+                req.root.delete(path)
+            await yielder.next()
 
     @update("applied/compare", writes=False, sudo=True, in_namespaces=True, node="any")
     async def compare_applied(self, req: CoreRequest, p: Objects) -> Response:
-        """Show which fields have the value that was remembered."""
-        key_at, folder = _places(req)
-        key = await req.root.get(key_at)
-        found: dict[str, list[str]] = {}
-        slices = Slices()
+        """Report which fields have the same value as the one recorded."""
+        key_path, prefix = _places(req)
+        key = await req.root.get(key_path)
+        unchanged: dict[str, list[str]] = {}
+        yielder = Slices()
         for name, fields in _checked(p).items():
-            if key is not None and (raw := await req.root.get(folder + _digest(key, name))) is not None:
-                noted: dict[str, str] = orjson.loads(raw)
+            if key is not None and (raw := await req.root.get(prefix + _digest(key, name))) is not None:
+                recorded: dict[str, str] = orjson.loads(raw)
                 hashes = _hashes(key, name, fields)
-                found[name] = [field for field, hashed in hashes.items() if noted.get(field) == hashed]
-            await slices.next()
-        return Response({"unchanged": found})
+                unchanged[name] = [field for field, hashed in hashes.items() if recorded.get(field) == hashed]
+            await yielder.next()
+        return Response({"unchanged": unchanged})
 
 
 def _checked(p: Objects) -> Mapping[str, Mapping[str, Any]]:
+    """Return the request's objects. Raises InvalidRequest if there are too many, or if one is not a map of fields."""
     if len(p.objects) > _MOST or not all(isinstance(fields, dict) for fields in p.objects.values()):
         raise InvalidRequest(f"objects is a map with at most {_MOST} names, and a map of fields for each")
     return p.objects
 
 
 def _places(req: CoreRequest) -> tuple[str, str]:
-    """Where the key is stored, and the folder of the hashes."""
+    """Return the storage path of the namespace's HMAC key, and the storage prefix of its hashes."""
     prefix = f"{req.tenant.namespace.prefix}sys/applied"
     return f"{prefix}-key", f"{prefix}/"
 
 
 def _hashes(key: bytes, name: str, fields: Mapping[str, Any]) -> dict[str, str]:
+    """Return the HMAC of each field of the object ``name``, by field name."""
     return {field: _digest(key, [name, field, value]) for field, value in fields.items()}
 
 

@@ -64,7 +64,7 @@ class AuditRoutes(SystemRoutes):
 
     @update("audit/{path:some}", sudo=True, writes=False, external=True)
     async def enable_audit_device(self, req: CoreRequest, p: EnableDevice) -> Response | None:
-        """Enable an audit device, after a test entry was written to it."""
+        """Enable an audit device. A test entry is written to it first."""
         if not self.server.config.unsafe_allow_api_audit_creation:
             raise InvalidRequest(
                 "cannot enable audit device via API; use declarative, config-based audit device management instead"
@@ -92,7 +92,7 @@ class AuditRoutes(SystemRoutes):
 
     @update("audit-hash/{path:some}", writes=False, node="any")
     async def audit_hash(self, req: CoreRequest, p: HashInput) -> Response:
-        """Hash a text with the salt of a device, to search for it in its entries."""
+        """Hash a value with an audit device's salt, so that you can search for it in the device's log."""
         if not p.input:
             raise InvalidRequest('the "input" parameter is empty')
         path = clean_path(p.path)
@@ -104,12 +104,12 @@ class AuditRoutes(SystemRoutes):
     @read("config/auditing/request-headers", sudo=True, node="any")
     async def audited_headers(self, req: CoreRequest, p: NoParams) -> Response:
         """List the request headers that are recorded in audit entries."""
-        shown = {name: {"hmac": hashed} for name, hashed in sorted(self.server.audit.headers.items())}
-        return Response(data={"headers": shown}, flat=True)
+        headers = {name: {"hmac": hashed} for name, hashed in sorted(self.server.audit.headers.items())}
+        return Response(data={"headers": headers}, flat=True)
 
     @read("config/auditing/request-headers/{header:some}", sudo=True, node="any")
     async def audited_header(self, req: CoreRequest, p: HeaderAsWritten) -> Response:
-        """Show whether a request header is recorded in audit entries, and how."""
+        """Read whether a request header is recorded in audit entries, and whether it is hashed."""
         hashed = self.server.audit.headers.get(p.header.lower())
         if hashed is None:
             raise InvalidRequest("Could not find header in config")
@@ -127,5 +127,5 @@ class AuditRoutes(SystemRoutes):
     async def forget_header(self, req: CoreRequest, p: HeaderName) -> None:
         """Stop recording a request header in audit entries."""
         headers = await self.server.audit.stored_headers(req.root)
-        left = {name: hashed for name, hashed in headers.items() if name != p.header}
-        self.server.audit.set_headers(req.root, left)
+        remaining = {name: hashed for name, hashed in headers.items() if name != p.header}
+        self.server.audit.set_headers(req.root, remaining)

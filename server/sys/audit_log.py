@@ -1,4 +1,6 @@
-"""``sys/internal/audit`` and ``sys/anomalies``: who has read a secret, the last requests, and unusual ones."""
+"""``sys/internal/audit`` and ``sys/anomalies``: the recent readers of a secret, recent requests, and detected
+anomalies.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +32,8 @@ _MOST_BYTES: Final = 128 << 20
 _MOST_REQUESTS: Final = 1000
 
 _OF_THE_SERVER = ("sys/", "auth/", "identity/", "cubbyhole/")
-# Where clients read secrets in an engine: prefixes, and patterns with "*". Its other paths are settings. In other
-# engines, and in those that are not there any more, every path counts as a secret.
+# The paths at which clients read secrets in each engine type, as prefixes or patterns with "*". An engine's other paths
+# are configuration. For unlisted engines, and for mounts that no longer exist, every path counts as a secret.
 _SECRETS: Final[Mapping[str, tuple[str, ...]]] = {
     "kv-v2": ("data/",),
     "aws": ("creds/", "sts/", "static-creds/"),
@@ -52,19 +54,20 @@ _SECRETS: Final[Mapping[str, tuple[str, ...]]] = {
 
 
 def _is_read_of_secret(access: Access, engines: Mapping[str, str]) -> bool:
+    """Return whether an audited request read a secret. ``engines`` maps full mount paths to engine types."""
     if not access.read or access.path.startswith(_OF_THE_SERVER):
         return False
     secrets = _SECRETS.get(engines.get(access.namespace + access.mount, ""))
     path = access.path.removeprefix(access.mount)
-    return secrets is None or path.startswith(secrets) or any(fnmatchcase(path, each) for each in secrets)
+    return secrets is None or path.startswith(secrets) or any(fnmatchcase(path, pattern) for pattern in secrets)
 
 
-# Whether a request is of a kind. The second argument has the type of the engine at each full path.
+# A predicate for each kind of request. The second argument maps full mount paths to engine types.
 _KINDS: Final[Mapping[str, Callable[[Access, Mapping[str, str]], bool]]] = {
     "all": lambda *_: True,
     "reads": _is_read_of_secret,
-    "logins": lambda each, _: each.login,
-    "refusals": lambda each, _: each.refused,
+    "logins": lambda access, _: access.login,
+    "refusals": lambda access, _: access.refused,
 }
 
 
@@ -84,65 +87,72 @@ class Dependencies(CommonDependencies, Protocol):
 
 
 class AuditLogRoutes(SystemRoutes):
-    """Those below ``internal/audit`` search the last 128 MiB that this node has written to a file."""
+    """Queries of the audit log. The ``internal/audit`` routes search the last 128 MiB that this node has written to a
+    file device.
+    """
 
     server: Dependencies
 
     @read("internal/audit/readers", sudo=True, in_namespaces=True)
     async def readers(self, req: CoreRequest, p: SecretPath) -> dict[str, Any]:
-        """Show the last readers of a secret, the newest first, from the audit log of this node."""
+        """List the most recent readers of a secret, newest first, from this node's audit log."""
         path = p.path.strip("/")
         if not path:
             raise InvalidRequest("path must be supplied")
-        found = await asyncio.to_thread(_readers, self._requests_at(req, path))
-        return {"readers": [_shown(each) for each in found]}
+        reads = await asyncio.to_thread(_readers, self._requests_at(req, path))
+        return {"readers": [_shown(access) for access in reads]}
 
     @read("internal/audit/requests", sudo=True, in_namespaces=True)
     async def requests(self, req: CoreRequest, p: RequestFilter) -> dict[str, Any]:
-        """Show the last requests, the newest first, from the audit log of this node."""
+        """List the most recent requests, newest first, from this node's audit log."""
         is_kind = _KINDS.get(p.kind)
         if is_kind is None:
             raise InvalidRequest(f"kind must be one of {', '.join(_KINDS)}")
         if not 1 <= p.limit <= _MOST_REQUESTS:
             raise InvalidRequest(f"limit must be 1 to {_MOST_REQUESTS}")
         engines = _engines(req.tenant.namespaces.tenants())
-        wanted = (each for each in self._requests_at(req, p.path.lstrip("/")) if is_kind(each, engines))
-        found = await asyncio.to_thread(lambda: list(islice(wanted, p.limit)))
+        matching = (access for access in self._requests_at(req, p.path.lstrip("/")) if is_kind(access, engines))
+        accesses = await asyncio.to_thread(lambda: list(islice(matching, p.limit)))
         return {
             "requests": [
                 {
-                    **_shown(each),
-                    "operation": each.operation,
-                    "path": each.full_path.removeprefix(req.tenant.namespace.path),
-                    "refused": each.refused,
+                    **_shown(access),
+                    "operation": access.operation,
+                    "path": access.full_path.removeprefix(req.tenant.namespace.path),
+                    "refused": access.refused,
                 }
-                for each in found
+                for access in accesses
             ]
         }
 
     @read("anomalies", sudo=True, node="this")
     async def list_anomalies(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show the last 1,000 findings since this node was started, the newest first."""
+        """List the last 1,000 anomalies detected since this node started, newest first."""
         if self.server.anomalies is None:
             raise InvalidRequest("anomaly_detection is disabled in the configuration of this server")
-        return {"anomalies": [each.shown() for each in reversed(self.server.anomalies.recent)]}
+        return {"anomalies": [anomaly.shown() for anomaly in reversed(self.server.anomalies.recent)]}
 
     def _requests_at(self, req: CoreRequest, path: str) -> Iterator[Access]:
-        """The last requests at a path in a namespace, the newest first. Those to namespaces below are left out if the
-        policies do not allow to ask for them there. Call ``next`` in a thread."""
+        """Return an iterator over the audited requests for a path in the request's namespace, newest first.
+
+        Requests to descendant namespaces are omitted unless the caller's policies allow the same query there. The
+        iterator reads files, so consume it in a thread.
+        """
         namespace = req.tenant.namespace
-        # The log also has the requests to deleted namespaces of the same name, which may have belonged to others.
-        ids = {namespace.id, *(each.id for each in req.tenant.namespaces.below(namespace, deep=True))}
+        # The log also has requests to deleted namespaces of the same name, which may have belonged to someone else.
+        ids = {namespace.id, *(child.id for child in req.tenant.namespaces.below(namespace, deep=True))}
         return (
-            each
-            for each in _last_requests(self._log(), namespace.path + path)
-            if (namespace is ROOT or each.namespace_id in ids) and may_below(req, each.namespace)
+            access
+            for access in _last_requests(self._log(), namespace.path + path)
+            if (namespace is ROOT or access.namespace_id in ids) and may_below(req, access.namespace)
         )
 
     def _log(self) -> FileDevice:
-        """Raises InvalidRequest."""
-        devices = (each.channel.device for each in self.server.audit.devices.values() if not each.formatter.is_xml)
-        device = next((each for each in devices if isinstance(each, FileDevice)), None)
+        """Return the first file audit device that writes JSON. Raises InvalidRequest if there is none."""
+        devices = (
+            enabled.channel.device for enabled in self.server.audit.devices.values() if not enabled.formatter.is_xml
+        )
+        device = next((candidate for candidate in devices if isinstance(candidate, FileDevice)), None)
         if device is None:
             raise InvalidRequest("there is no audit device of the type file that writes JSON: enable one first")
         return device
@@ -158,22 +168,25 @@ def _shown(access: Access) -> dict[str, Any]:
 
 
 def _engines(tenants: Iterable[Tenant]) -> dict[str, str]:
-    """The type of the engine at each full path."""
+    """Return the engine type of every mount, by full mount path."""
     mounts = {tenant.namespace.path + mount.point: mount.entry for tenant in tenants for mount in tenant.router}
-    is_kv_v2 = {path: each.type == "kv" and (each.options or {}).get("version") == "2" for path, each in mounts.items()}
-    return {path: "kv-v2" if is_kv_v2[path] else each.type for path, each in mounts.items()}
+    is_kv_v2 = {
+        path: entry.type == "kv" and (entry.options or {}).get("version") == "2" for path, entry in mounts.items()
+    }
+    return {path: "kv-v2" if is_kv_v2[path] else entry.type for path, entry in mounts.items()}
 
 
 def _readers(requests: Iterable[Access]) -> list[Access]:
-    """The last read of each client, the newest first."""
-    found: dict[tuple[str, str], Access] = {}
-    for access in filter(lambda each: each.read, requests):
-        found.setdefault((access.client, access.address), access)
-        if len(found) == _MOST_READERS:
+    """Return the most recent read of each client and address, newest first."""
+    latest: dict[tuple[str, str], Access] = {}
+    for access in filter(lambda request: request.read, requests):
+        latest.setdefault((access.client, access.address), access)
+        if len(latest) == _MOST_READERS:
             break
-    return list(found.values())
+    return list(latest.values())
 
 
 def _last_requests(device: FileDevice, path: str) -> Iterator[Access]:
     with suppress(OSError):  # rotation may delete a log meanwhile
+        # rotation may delete a log file while it is being read
         yield from last_requests(device.logs(), path, _MOST_BYTES)

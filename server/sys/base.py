@@ -1,4 +1,4 @@
-"""Shared code of all files in ``sys/``."""
+"""Base classes and helpers that all ``sys/`` routes share."""
 
 from __future__ import annotations
 
@@ -17,10 +17,11 @@ if TYPE_CHECKING:
 
 
 class CommonDependencies(Protocol):
-    """The parts of the server that all routes of ``sys/`` can use.
+    """The parts of the server that all ``sys/`` routes can use.
 
-    A file whose routes need more extends this as its ``Dependencies``, and adds those to ``system.AllDependencies``.
-    Read the attributes at each use, because a reload, a seal or a change of role replaces some of them.
+    A module whose routes need more extends this protocol as its ``Dependencies``, and adds that to
+    ``system.AllDependencies``. Read the attributes at each use, because a reload, a seal or a change of role replaces
+    some of them.
     """
 
     config: ServerConfig
@@ -28,33 +29,37 @@ class CommonDependencies(Protocol):
 
 
 class SystemRoutes(Engine):
-    """Base class of the routes in this folder. Each subclass has the routes of one resource."""
+    """Base class of the routes in this package. Each subclass defines the routes of one resource."""
 
     def __init__(self, context: Context, server: CommonDependencies) -> None:
         super().__init__(context)
         self.server = server
 
     def needs_token(self, route: Route) -> bool:
-        """Like ``Engine.needs_token``. It depends on the configuration where key shares can replace a token."""
+        """Return whether a route requires a token. For routes that key shares can authorize, this depends on the
+        configuration.
+        """
         return route.auth or (route.by_shares != "" and self.server.config.needs_token(route.by_shares))
 
 
 def unsupported_path() -> UnsupportedPath:
-    """The error for a path that fits a route, but is disabled or names nothing, in Vault's format."""
+    """Return Vault's "unsupported path" error, for a path that matches a route but is disabled or names nothing."""
     return UnsupportedPath(MultipleErrors("unsupported path").args[0])
 
 
 def measured(name: str) -> Callable[[Callable[..., Awaitable[Any]]], Callable[..., Awaitable[Any]]]:
-    """Record the duration of a handler in one of Vault's metrics. Must be placed below the route decorators."""
+    """Return a decorator that records a handler's duration in the metric ``name``. Place it below the route
+    decorators.
+    """
 
     def measure(handler: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
         @functools.wraps(handler)
         async def timed(self: SystemRoutes, req: Any, p: Any) -> Any:
-            began = perf_counter()
+            start = perf_counter()
             try:
                 return await handler(self, req, p)
             finally:
-                self.server.metrics.observe(name, perf_counter() - began)
+                self.server.metrics.observe(name, perf_counter() - start)
 
         return timed
 

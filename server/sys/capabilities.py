@@ -51,21 +51,24 @@ class CapabilityRoutes(SystemRoutes):
         return await self._answer(req, await by_accessor(req, p.accessor), p)
 
     async def _answer(self, req: CoreRequest, token: TokenEntry, p: PathsParams) -> Response:
+        """Build the response with a token's capabilities on each requested path."""
         if not p.paths:
             raise InvalidRequest("paths must be supplied")
         try:
             acl = await req.tenant.acl(token)
         except PermissionDenied:  # its entity is disabled or deleted
             raise MultipleErrors("invalid token") from None
-        home = req.tenant.namespaces.of_token(token).path
-        found, slices = dict[str, list[str]](), Slices()
+        token_namespace = req.tenant.namespaces.of_token(token).path
+        by_path, yielder = dict[str, list[str]](), Slices()
         for path in p.paths:
-            await slices.next()
-            tenant, within = await located(req, path)
-            resolved = await resolve_any(tenant.router, req.root, within)
-            full = tenant.namespace.path + resolved.path
-            is_reachable = full.startswith(home)
-            found[path] = acl.capabilities(full.removeprefix(home), resolved.names) if is_reachable else ["deny"]
+            await yielder.next()
+            tenant, relative_path = await located(req, path)
+            resolved = await resolve_any(tenant.router, req.root, relative_path)
+            full_path = tenant.namespace.path + resolved.path
+            is_reachable = full_path.startswith(token_namespace)
+            by_path[path] = (
+                acl.capabilities(full_path.removeprefix(token_namespace), resolved.names) if is_reachable else ["deny"]
+            )
         if len(p.paths) == 1:
-            found["capabilities"] = found[p.paths[0]]
-        return Response(data=found, flat=True)
+            by_path["capabilities"] = by_path[p.paths[0]]
+        return Response(data=by_path, flat=True)

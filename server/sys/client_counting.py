@@ -1,4 +1,4 @@
-"""``sys/internal/counters/activity`` and ``config``: how many clients there were."""
+"""``sys/internal/counters/activity`` and ``sys/internal/counters/config``: client count reports and their settings."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from .base import CommonDependencies, SystemRoutes
 if TYPE_CHECKING:
     from ..clients.counter import ClientCounter
 
-_LONGEST_RETENTION: Final = 60  # months
+_LONGEST_RETENTION: Final = 60
 _LONG_AGO: Final = "0001-01"
 _MONTHLY: Final = "sys/internal/counters/activity/monthly"
 _COLUMNS: Final = (
@@ -73,15 +73,15 @@ class Dependencies(CommonDependencies, Protocol):
 
 
 class ClientCountingRoutes(SystemRoutes):
-    """Numbers of clients. A client is an entity, or for tokens without one, a combination of policies."""
+    """Client counts. A client is an entity or, for tokens without one, a combination of policies."""
 
     server: Dependencies
 
     @read("internal/counters/activity", in_namespaces=True)
     async def count_clients(self, req: CoreRequest, p: ActivityParams) -> Response:
-        """Count the clients of past months, in this namespace and those below.
+        """Count the clients of past months, in this namespace and its descendants.
 
-        Each client counts once, however often and in however many of these months it was here.
+        Each client counts once, regardless of how often and in how many of these months it was active.
         """
         start = start_of(_LONG_AGO) if p.start_time is None else start_of(month_of(p.start_time))
         last, warnings = self._month if p.end_time is None else month_of(p.end_time), []
@@ -91,9 +91,9 @@ class ClientCountingRoutes(SystemRoutes):
             last = later(self._month, -1)
             warnings = [f"The current month is not over, so the report ends before it. It is in {_MONTHLY}."]
         await self._save()
-        known = [month for month in await ledger.months(req.root) if month_of(start) <= month <= last]
-        months, month = {}, min(known, default="")
-        while known and month <= last:
+        stored_months = [month for month in await ledger.months(req.root) if month_of(start) <= month <= last]
+        months, month = {}, min(stored_months, default="")
+        while stored_months and month <= last:
             months[month] = await ledger.read(req.root, month)
             month = later(month, 1)
         report = await _report(req, months.values(), max(0, p.limit_namespaces))
@@ -102,17 +102,17 @@ class ClientCountingRoutes(SystemRoutes):
 
     @read("internal/counters/activity/monthly", in_namespaces=True)
     async def count_clients_of_this_month(self, req: CoreRequest, p: NoParams) -> dict[str, Any] | None:
-        """Count the clients of the current month, in this namespace and those below."""
+        """Count the clients of the current month, in this namespace and its descendants."""
         if not self.server.client_counting.on:
             return None
         await self._save()
         groups = await ledger.read(req.root, self._month)
-        found = (await _report(req, [groups])).of_period({self._month: groups} if groups else {})
-        return {"by_namespace": found["by_namespace"], "months": found["months"], **found["total"]}
+        report = (await _report(req, [groups])).of_period({self._month: groups} if groups else {})
+        return {"by_namespace": report["by_namespace"], "months": report["months"], **report["total"]}
 
     @read("internal/counters/activity/export", sudo=True, in_namespaces=True)
     async def export_clients(self, req: CoreRequest, p: ExportParams) -> Response | None:
-        """Download a list of all clients of a period, with the first time that each was here."""
+        """Export all clients of a period, with the time at which each was first seen."""
         if p.format not in _FORMATS:
             raise InvalidRequest(f"invalid format: use one of {', '.join(_FORMATS)}")
         end = self.clock.time() if p.end_time is None else p.end_time
@@ -130,7 +130,7 @@ class ClientCountingRoutes(SystemRoutes):
 
     @read("internal/counters/config")
     async def read_client_counting(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show whether clients are counted, and how long the counts are kept."""
+        """Read whether client counting is enabled, and how long the counts are retained."""
         config, months = self.server.client_counting, await ledger.months(req.root)
         return {
             "billing_start_timestamp": rfc3339(start_of(_LONG_AGO)),
@@ -144,7 +144,9 @@ class ClientCountingRoutes(SystemRoutes):
 
     @update("internal/counters/config")
     async def configure_client_counting(self, req: CoreRequest, p: CountingParams) -> Response | None:
-        """Choose whether clients are counted, and how long the counts are kept. Missing settings stay as they are."""
+        """Enable or disable client counting, and set how long the counts are retained. Omitted settings keep their
+        values.
+        """
         config, warnings = self.server.client_counting, []
         if p.enabled:
             if p.enabled not in CHOICES:
@@ -164,6 +166,7 @@ class ClientCountingRoutes(SystemRoutes):
         return Response(warnings=warnings) if warnings else None
 
     def _use(self, config: ClientCounting) -> None:
+        """Activate new client counting settings, and schedule the removal of counts that are past their retention."""
         self.server.client_counting = config
         if self.server.client_counter is not None:
             self.server.client_counter.forget_soon()
@@ -173,6 +176,7 @@ class ClientCountingRoutes(SystemRoutes):
         return month_of(self.clock.time())
 
     async def _save(self) -> None:
+        """Write the client counts that are buffered in memory to storage."""
         if self.server.client_counter is not None:
             await self.server.client_counter.save()
 
@@ -183,29 +187,37 @@ def _check_order(start: float, end: float) -> None:
 
 
 async def _report(req: CoreRequest, months: Iterable[Counter[Group]], limit: int = 0) -> Report:
+    """Prepare a report on the namespaces that the caller may see. ``limit`` caps the number of namespaces; 0 means no
+    limit.
+    """
     ids = {group.namespace for groups in months for group in groups}
     namespaces = _visible(req, ids)
     return Report(namespaces, await _origins(req, namespaces.values()), limit)
 
 
 def _visible(req: CoreRequest, ids: Iterable[str]) -> dict[str, Namespace]:
-    """The namespaces of which that of the request may know, by id: itself, and those below in which the token's
-    policies allow the same request. The root also knows which of ``ids`` were deleted."""
-    here, namespaces = req.tenant.namespace, req.tenant.namespaces
-    known = {each.id: each for each in (here, *namespaces.below(here, deep=True))}
-    visible = {id_: each for id_, each in known.items() if may_below(req, each.path)}
-    if here.id == ROOT.id:
-        visible |= {id_: Namespace(id_, f'deleted namespace "{id_}"') for id_ in ids if id_ not in known}
+    """Return the namespaces that the caller may see, by ID.
+
+    These are the request's namespace and the descendants in which the token's policies allow the same request. The root
+    namespace also gets placeholders for those of ``ids`` that were deleted.
+    """
+    current, namespaces = req.tenant.namespace, req.tenant.namespaces
+    subtree = {namespace.id: namespace for namespace in (current, *namespaces.below(current, deep=True))}
+    visible = {id_: namespace for id_, namespace in subtree.items() if may_below(req, namespace.path)}
+    if current.id == ROOT.id:
+        visible |= {id_: Namespace(id_, f'deleted namespace "{id_}"') for id_ in ids if id_ not in subtree}
     return visible
 
 
 async def _origins(req: CoreRequest, namespaces: Iterable[Namespace]) -> dict[str, MountEntry]:
-    """The auth methods and PKI mounts of these namespaces, by accessor."""
-    found: dict[str, MountEntry] = {}
+    """Return the mount entries of these namespaces by accessor, to identify the auth and PKI mounts that clients
+    used.
+    """
+    entries: dict[str, MountEntry] = {}
     for namespace in filter(partial(_exists, req), namespaces):
         tenant = await req.tenant.namespaces.tenant(namespace)
-        found |= {mount.entry.accessor: mount.entry for mount in tenant.router}
-    return found
+        entries |= {mount.entry.accessor: mount.entry for mount in tenant.router}
+    return entries
 
 
 def _exists(req: CoreRequest, namespace: Namespace) -> bool:
@@ -213,7 +225,7 @@ def _exists(req: CoreRequest, namespace: Namespace) -> bool:
 
 
 async def _exported(req: CoreRequest, first: Month, last: Month) -> AsyncIterator[Row]:
-    """The clients of a period, with all that is known about them."""
+    """Yield an export row for each client of a period whose namespace the caller may see."""
     namespaces: dict[str, Namespace] = {}
     mounts: Mapping[str, MountEntry] = {}
     checked = set[str]()
@@ -227,6 +239,7 @@ async def _exported(req: CoreRequest, first: Month, last: Month) -> AsyncIterato
 
 
 async def _row(req: CoreRequest, client: Client, namespace: Namespace, mount: MountEntry | None) -> Row:
+    """Build the export row of a client, including the details of its entity if it has one."""
     entity: Entity | None = None
     groups: list[str] = []
     if client.kind == "entity" and _exists(req, namespace):
@@ -265,7 +278,7 @@ async def _as_csv(rows: AsyncIterator[Row]) -> AsyncIterator[bytes]:
     table = csv.DictWriter(text, _COLUMNS, extrasaction="ignore", lineterminator="\n")
     table.writeheader()
     async for row in rows:
-        # Spreadsheets would calculate a name that looks like a formula.
+        # A spreadsheet would evaluate a name that looks like a formula, so such names are escaped.
         names = {name: f"'{row[name]}" for name in _NAMES if row[name].startswith(_FORMULAS)}
         table.writerow(row | names | {"local_entity_alias": "false"})
         yield text.getvalue().encode()
@@ -278,4 +291,4 @@ _FORMATS: Final[Mapping[str, tuple[str, Callable[[AsyncIterator[Row]], AsyncIter
     "json": ("application/json", _as_json),
     "csv": ("text/csv", _as_csv),
 }
-"""The formats of the list: their content types, and the functions that write them."""
+"""The export formats, each with its content type and its serializer."""

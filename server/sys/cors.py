@@ -1,4 +1,4 @@
-"""``sys/config/cors``."""
+"""``sys/config/cors``: the settings for cross-origin resource sharing (CORS)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class CorsRoutes(SystemRoutes):
 
     @read("config/cors", sudo=True, node="any")
     async def read_cors(self, req: CoreRequest, p: NoParams) -> Response:
-        """Show which other origins are allowed."""
+        """Read the CORS settings."""
         cors = self.server.cors
         if not cors.enabled:
             return Response(data={"enabled": False}, flat=True)
@@ -39,19 +39,21 @@ class CorsRoutes(SystemRoutes):
 
     @update("config/cors", sudo=True)
     async def write_cors(self, req: CoreRequest, p: CorsParams) -> None:
-        """Allow requests from other origins."""
+        """Configure CORS, to allow requests from other origins."""
         if p.enable and not p.allowed_origins:
             raise MultipleErrors("at least one origin or the wildcard must be provided")
         if "*" in p.allowed_origins and len(p.allowed_origins) > 1:
             raise MultipleErrors("to allow all origins the '*' must be the only value for allowed_origins")
-        headers = tuple(name for name in p.allowed_headers if name not in HEADERS)  # clients send what they have read
+        # Clients write back what they have read, which includes the standard headers.
+        headers = tuple(name for name in p.allowed_headers if name not in HEADERS)
         self._set(req, Cors(p.enable, tuple(p.allowed_origins), headers, p.allow_credentials))
 
     @delete("config/cors", sudo=True)
     async def delete_cors(self, req: CoreRequest, p: NoParams) -> None:
-        """Refuse requests from all other origins."""
+        """Disable CORS, so that requests from other origins are no longer allowed."""
         self._set(req, Cors())
 
     def _set(self, req: CoreRequest, cors: Cors) -> None:
+        """Store the CORS settings, and activate them when the request commits."""
         req.root.put(CORS_KEY, cors.dump())
         req.on_commit(partial(setattr, self.server, "cors", cors))

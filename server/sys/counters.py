@@ -1,6 +1,6 @@
-"""``sys/internal/counters`` and ``sys/internal/inspect``: numbers of objects, and the routing table.
+"""``sys/internal/counters`` and ``sys/internal/inspect``: token and entity counts, and the routing table.
 
-For clients, see ``client_counting.py``.
+For client counts, see ``client_counting.py``.
 """
 
 from __future__ import annotations
@@ -44,25 +44,25 @@ class CounterRoutes(SystemRoutes):
         """Show the mounts in the router."""
         if not self.server.config.introspection_endpoint or p.tag not in ("root", "uuid", "accessor", "storage"):
             raise unsupported_path()
-        stored = p.tag in ("root", "storage")
-        found = []
+        with_storage = p.tag in ("root", "storage")
+        entries = []
         for mount in req.tenant.router:
             entry = mount.entry
-            shown: dict[str, Any] = {
+            data: dict[str, Any] = {
                 "accessor": entry.accessor,
                 "mount_namespace": req.tenant.namespace.path,
                 "mount_path": entry.path,
                 "mount_type": entry.type,
                 "uuid": entry.uuid,
             }
-            found.append(shown | {"storage_prefix": mount.prefix, "tainted": entry.tainted} if stored else shown)
-        return {p.tag: found}
+            entries.append(data | {"storage_prefix": mount.prefix, "tainted": entry.tainted} if with_storage else data)
+        return {p.tag: entries}
 
 
-async def count(view: ReadView, folder: str) -> int:
-    """Count the entries of a folder in pages, so that other requests can run and little memory is used."""
+async def count(view: ReadView, prefix: str) -> int:
+    """Count the keys under a storage prefix, page by page, so that other requests can run and memory use stays low."""
     total, after = 0, ""
-    while names := await view.list(folder, after, _PAGE):
+    while names := await view.list(prefix, after, _PAGE):
         total, after = total + len(names), names[-1]
         await asyncio.sleep(0)
     return total

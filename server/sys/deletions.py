@@ -29,44 +29,49 @@ class RestoreParams(DeletionId):
 class DeletionRoutes(SystemRoutes):
     @list_("deletions", in_namespaces=True)
     async def list_deletions(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the disabled mounts that can be restored, and the former mounts and namespaces whose data the server is
-        deleting in the background.
+        """List the disabled mounts that can be restored, and the former mounts and namespaces whose data is being
+        deleted in the background.
 
-        Those of namespaces below are shown to callers who may also list them there. They can only be restored there.
+        Entries of descendant namespaces are included if the caller may also list them there. They can only be restored
+        in their own namespace.
         """
-        tenant, namespaces, own = req.tenant, req.tenant.namespaces, req.tenant.namespace.path
-        found = dict[str, dict[str, str]]()
-        for each in await namespaces.deletions.all(tenant.store):
-            namespace = namespaces.find(own, each.path.removeprefix(own))[0]
-            if each.path.startswith(own) and not namespaces.lock_above(namespace) and may_below(req, namespace.path):
-                found[each.id] = each.describe(restorable=each.folder.startswith(tenant.namespace.prefix))
-        return {"keys": existing(list(found)), "key_info": found}
+        tenant, namespaces, current_path = req.tenant, req.tenant.namespaces, req.tenant.namespace.path
+        info = dict[str, dict[str, str]]()
+        for deletion in await namespaces.deletions.all(tenant.store):
+            namespace = namespaces.find(current_path, deletion.path.removeprefix(current_path))[0]
+            if (
+                deletion.path.startswith(current_path)
+                and not namespaces.lock_above(namespace)
+                and may_below(req, namespace.path)
+            ):
+                info[deletion.id] = deletion.describe(restorable=deletion.folder.startswith(tenant.namespace.prefix))
+        return {"keys": existing(list(info)), "key_info": info}
 
     @update("deletions/{id}/restore", sudo=True, in_namespaces=True)
     async def restore_mount(self, req: CoreRequest, p: RestoreParams) -> dict[str, Any]:
-        """Bring back a disabled mount with its data and settings.
+        """Restore a disabled mount with its data and settings.
 
-        Leases and tokens from before do not come back. This also needs the capability to enable a mount with these
-        settings. Another path also needs that to move it there with sys/remount.
+        Its previous leases and tokens are not restored. The caller must also be allowed to enable a mount with these
+        settings and, to restore it at another path, to move it there with sys/remount.
         """
         deletion = await _restorable(req, p.id)
         old = deletion.mount
         new = replace(old, path=_path(old, p.path)) if p.path else old
-        caller, path = FurtherRequests(req), f"sys/{new.table}/{new.path.rstrip('/')}"
-        ways = ways_to_enable(new)
-        await caller.ask(
-            "update", path, next((each for each in ways if caller.may("update", path, each)), ways[0]), nothing
+        subrequests, path = FurtherRequests(req), f"sys/{new.table}/{new.path.rstrip('/')}"
+        bodies = ways_to_enable(new)
+        await subrequests.ask(
+            "update", path, next((body for body in bodies if subrequests.may("update", path, body)), bodies[0]), nothing
         )
         if new != old:
-            await caller.ask("update", "sys/remount", {"from": old.point, "to": new.point}, nothing)
+            await subrequests.ask("update", "sys/remount", {"from": old.point, "to": new.point}, nothing)
         await req.tenant.mounts.restore(req.root, deletion, new)
         return {"path": new.point}
 
     @delete("deletions/{id}", sudo=True, in_namespaces=True)
     async def delete_data(self, req: CoreRequest, p: DeletionId) -> None:
-        """Delete the data of a disabled mount now. It cannot be restored any more.
+        """Permanently delete the data of a disabled mount now, so that it can no longer be restored.
 
-        This also needs the capability to disable such a mount.
+        The caller must also be allowed to disable such a mount.
         """
         deletion, deletions = await _restorable(req, p.id), req.tenant.namespaces.deletions
         mount = deletion.mount
@@ -76,8 +81,9 @@ class DeletionRoutes(SystemRoutes):
 
 
 def _path(mount: MountEntry, path: str) -> str:
-    """The new path of a restored mount in its table. Raises InvalidRequest if only mounts of the other table can be
-    there."""
+    """Normalize the path at which a mount is restored, relative to its mount table. Raises InvalidRequest if the path
+    is reserved.
+    """
     path = clean_path(path)
     if mount.table == "auth":
         return clean_path(path.removeprefix("auth/"))
@@ -87,7 +93,7 @@ def _path(mount: MountEntry, path: str) -> str:
 
 
 async def _restorable(req: CoreRequest, id_: str) -> Deletion:
-    """The deletion of a mount in this namespace. Raises NotFound if the mount cannot be restored."""
+    """Return the deletion record of a mount in this namespace. Raises NotFound if the mount cannot be restored."""
     deletion = await req.tenant.namespaces.deletions.restorable(req.root, id_)
     if deletion is None or not deletion.folder.startswith(req.tenant.namespace.prefix):
         raise NotFound

@@ -32,10 +32,10 @@ class SubscribeToAnomalies(Options):
 class EventRoutes(SystemRoutes):
     @read("events/subscribe/{event_type:path}", in_namespaces=True)
     async def subscribe(self, req: CoreRequest, p: Subscribe) -> Response:
-        """Stream events until the client disconnects, as messages of a WebSocket or as lines.
+        """Stream events until the client disconnects, as WebSocket messages or as JSON lines.
 
-        Each event also requires the capabilities list and subscribe for its data_path, with its type in
-        subscribe_event_types. Clients that read too slowly are disconnected.
+        To receive an event, the caller also needs the list and subscribe capabilities on its data_path, with its type
+        in subscribe_event_types. Clients that read too slowly are disconnected.
         """
         if not p.event_type:
             raise InvalidRequest("did not specify eventType to subscribe to")
@@ -43,11 +43,12 @@ class EventRoutes(SystemRoutes):
 
     @read("events/subscribe/anomaly/{kind:path}", in_namespaces=True, node="this", hidden=True)
     async def subscribe_to_anomalies(self, req: CoreRequest, p: SubscribeToAnomalies) -> Response:
-        """Stream the unusual requests that this node finds."""
+        """Stream the anomalies that this node detects."""
         return _stream(req, f"anomaly/{p.kind}", p)
 
 
 def _stream(req: CoreRequest, event_type: str, p: Options) -> Response:
+    """Subscribe to an event type and return the streaming response. Raises InvalidRequest unless JSON is requested."""
     if not p.json:
         raise InvalidRequest("json must be true: this server only sends events as JSON")
     subscription = Subscription(req, event_type, p.namespaces, p.filter)

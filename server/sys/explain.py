@@ -20,7 +20,7 @@ from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
 
 _ANY_PATH = "{path:path}"
-"""With this route, version 2 of ``kv`` answers clients that use the paths of version 1."""
+"""The catch-all route with which KV version 2 responds to clients that use the paths of version 1."""
 _NO_SUCH_REQUEST = (
     "The server has no such operation at this path. To see the path that a command uses, add -output-policy to it."
 )
@@ -38,23 +38,23 @@ class ExplainParams(Params):
 
 
 class ExplainRoutes(SystemRoutes):
-    """Explanations of permissions, for operators. Clients whose request is denied do not get them."""
+    """Explains policy decisions to operators. A client whose request is denied never gets such an explanation."""
 
     @update("internal/acl/explain", writes=False, sudo=True, in_namespaces=True, node="any")
     async def explain(self, req: CoreRequest, p: ExplainParams) -> Response:
-        """Show whether a token may perform an operation, and which rule decides.
+        """Check whether a token may perform an operation, and which policy rule decides.
 
-        The answer has the path of the rule, and what each policy contributes to it.
+        The response contains the path of the rule, and what each policy contributes to it.
         """
         token, warnings = await _token(req, p), []
-        found = await explained(req, token, p.path, p.operation, p.parameters, p.wrap_ttl)
-        tenant, within = await located(req, found["path"])
-        route = (await resolve(tenant.router, req.root, found["operation"], within)).route
+        explanation = await explained(req, token, p.path, p.operation, p.parameters, p.wrap_ttl)
+        tenant, relative_path = await located(req, explanation["path"])
+        route = (await resolve(tenant.router, req.root, explanation["operation"], relative_path)).route
         if route is None or (route.hidden and route.template == _ANY_PATH):
             warnings.append(_NO_SUCH_REQUEST)
-        if not found["allowed"] and (missing := await _missing(req, token)):
+        if not explanation["allowed"] and (missing := await _missing(req, token)):
             warnings.append(f"The token has policies that do not exist: {', '.join(missing)}")
-        return Response(found, warnings=warnings)
+        return Response(explanation, warnings=warnings)
 
 
 async def explained(
@@ -65,7 +65,10 @@ async def explained(
     parameters: Mapping[str, Any] | None = None,
     wrap_ttl: int | None = None,
 ) -> dict[str, Any]:
-    """Whether a token may perform an operation, and which rule decides. Raises InvalidRequest."""
+    """Return whether a token may perform an operation, with the deciding rule, its policies and the reason.
+
+    Raises InvalidRequest if the operation is unknown or the path is empty.
+    """
     if operation not in OPERATIONS:
         raise InvalidRequest(f"operation must be one of {', '.join(sorted(OPERATIONS))}")
     path = path.lstrip("/")
@@ -73,23 +76,23 @@ async def explained(
         raise InvalidRequest("path must be supplied")
     if operation in ("list", "scan") and not path.endswith("/"):
         path += "/"
-    tenant, within = await located(req, path)
-    resolved = await resolve(tenant.router, req.root, operation, within)
+    tenant, relative_path = await located(req, path)
+    resolved = await resolve(tenant.router, req.root, operation, relative_path)
     route = resolved.route
-    shown: dict[str, Any] = {"operation": operation, "path": path, "sudo_required": bool(route and route.sudo),
+    result: dict[str, Any] = {"operation": operation, "path": path, "sudo_required": bool(route and route.sudo),
                              "allowed": False, "rule": "", "policies": {}}  # fmt: skip
     if not resolved.needs_token:
-        return shown | {"allowed": True, "reason": "the path does not require a token"}
+        return result | {"allowed": True, "reason": "the path does not require a token"}
     try:
         acl = await tenant.acl(token)
     except PermissionDenied:
-        return shown | {"reason": "the entity of the token is disabled or deleted, or its policies cannot be compiled"}
+        return result | {"reason": "the entity of the token is disabled or deleted, or its policies cannot be compiled"}
     if not tenant.reaches(token):
-        return shown | {"reason": "the token belongs to another namespace, which is not a parent of this one"}
-    where = tenant.below(token, resolved.path)
-    decision = acl.decide(operation, where, route, names=resolved.names, data=parameters or {}, wrap_ttl=wrap_ttl)
-    granted = acl.granted(operation, where)
-    return shown | {
+        return result | {"reason": "the token belongs to another namespace, which is not a parent of this one"}
+    acl_path = tenant.below(token, resolved.path)
+    decision = acl.decide(operation, acl_path, route, names=resolved.names, data=parameters or {}, wrap_ttl=wrap_ttl)
+    granted = acl.granted(operation, acl_path)
+    return result | {
         "allowed": decision.allowed,
         "rule": decision.path,
         "policies": {"root": ["root"]} if decision.root else acl.sources(decision.path) | granted,
@@ -98,6 +101,7 @@ async def explained(
 
 
 def _grounds(decision: Decision, operation: str, *, sudo: bool) -> str:
+    """Describe why an operation is allowed, including any control group approvals that it needs."""
     if decision.root:
         return "the token is root"
     factors = decision.control.of(sudo=sudo) if decision.control is not None else ()
@@ -106,6 +110,7 @@ def _grounds(decision: Decision, operation: str, *, sudo: bool) -> str:
 
 
 async def _token(req: CoreRequest, p: ExplainParams) -> TokenEntry:
+    """Return the token that the request names by value or by accessor. Raises InvalidRequest if it is invalid."""
     if bool(p.token) == bool(p.accessor):
         raise InvalidRequest("provide either a token or an accessor")
     if p.accessor:
@@ -117,14 +122,14 @@ async def _token(req: CoreRequest, p: ExplainParams) -> TokenEntry:
 
 
 async def _missing(req: CoreRequest, token: TokenEntry) -> list[str]:
-    """The policies of a token and its entity that do not exist."""
-    home = await req.tenant.home(token)
+    """Return the names of the token's and its entity's policies that do not exist."""
+    token_tenant = await req.tenant.home(token)
     names = dict.fromkeys(token.policies + await identity_policies(req, token))
-    return [name for name in names if await home.policies.get(req.root, name) is None]
+    return [name for name in names if await token_tenant.policies.get(req.root, name) is None]
 
 
 async def located(req: CoreRequest, path: str) -> tuple[Tenant, str]:
-    """The namespace of a path, which may begin with it, and the path within it."""
+    """Split a path that may begin with a child namespace, and return that namespace's tenant and the remaining path."""
     namespaces = req.tenant.namespaces
-    namespace, within = namespaces.find(req.tenant.namespace.path, path)
-    return await namespaces.tenant(namespace), within
+    namespace, relative_path = namespaces.find(req.tenant.namespace.path, path)
+    return await namespaces.tenant(namespace), relative_path

@@ -1,4 +1,4 @@
-"""``sys/external-keys``: keys outside the server, and the mounts that may use them."""
+"""``sys/external-keys``: keys in an HSM or KMS, and the mounts that may use them."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class KeyName(ConfigName):
 
 
 class KeyParams(KeyName):
-    """All other parameters are settings of the plugin that find the key."""
+    """All other parameters are plugin settings that identify the key."""
 
     open = True
 
@@ -54,45 +54,47 @@ class Grant(KeyName):
 class ExternalKeyRoutes(SystemRoutes):
     @list_("external-keys/configs", in_namespaces=True)
     async def list_key_configs(self, req: CoreRequest, p: PageParams) -> dict[str, Any]:
-        """List the configurations."""
+        """List the external key configurations."""
         return {"keys": existing(await req.tenant.external_keys.configs(req.root, p.after, max(p.limit, 0)))}
 
     @read("external-keys/configs/{config}", in_namespaces=True)
     async def read_key_config(self, req: CoreRequest, p: ConfigName) -> dict[str, Any]:
-        """Show a configuration, without secrets."""
+        """Read an external key configuration, with its secrets redacted."""
         settings = await self._config(req, p.config)
         return {name: "(redacted)" if name in _SECRET else value for name, value in settings.items()}
 
     @update("external-keys/configs/{config}", in_namespaces=True)
     async def write_key_config(self, req: CoreRequest, p: ConfigParams) -> None:
-        """Configure how to reach keys in a hardware module or a key service."""
+        """Configure the connection to an HSM or a key management service."""
         await req.tenant.external_keys.put_config(req.root, p.config, _merged({}, p.extra), verify=p.verify)
 
     @patch("external-keys/configs/{config}", in_namespaces=True)
     async def patch_key_config(self, req: CoreRequest, p: ConfigParams) -> None:
-        """Change some settings of a configuration. A new address needs the secret that is sent there."""
+        """Update some settings of a configuration. Changing the address requires supplying the credentials for it
+        again.
+        """
         old = await self._config(req, p.config)
         check_moved(old, p.extra)
         await req.tenant.external_keys.put_config(req.root, p.config, _merged(old, p.extra), verify=p.verify)
 
     @delete("external-keys/configs/{config}", in_namespaces=True)
     async def delete_key_config(self, req: CoreRequest, p: ConfigName) -> None:
-        """Delete a configuration and the names of its keys. The keys themselves are not deleted."""
+        """Delete a configuration and its key registrations. The keys themselves are not deleted."""
         await req.tenant.external_keys.delete_config(req.root, p.config)
 
     @list_("external-keys/configs/{config}/keys", in_namespaces=True)
     async def list_external_keys(self, req: CoreRequest, p: ConfigPage) -> dict[str, Any]:
-        """List the keys of a configuration that have a name here."""
+        """List the keys that are registered for a configuration."""
         return {"keys": existing(await req.tenant.external_keys.keys(req.root, p.config, p.after, max(p.limit, 0)))}
 
     @read("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
     async def read_external_key(self, req: CoreRequest, p: KeyName) -> Mapping[str, Any]:
-        """Show how a key is found."""
+        """Read the settings that identify an external key."""
         return (await self._key(req, p)).settings
 
     @update("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
     async def write_external_key(self, req: CoreRequest, p: KeyParams) -> None:
-        """Give a key a name. Mounts that may use it keep their permission."""
+        """Register an external key under a name. Mounts that were already granted access keep it."""
         keys = req.tenant.external_keys
         old = await keys.key(req.root, p.config, p.key) or StoredKey({})
         key = replace(old, settings=_merged({}, p.extra))
@@ -100,7 +102,7 @@ class ExternalKeyRoutes(SystemRoutes):
 
     @patch("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
     async def patch_external_key(self, req: CoreRequest, p: KeyParams) -> None:
-        """Change some settings of a key."""
+        """Update some settings of an external key."""
         if await req.tenant.external_keys.config(req.root, p.config) is None:
             raise InvalidRequest(f'config "{p.config}" does not exist')
         old = await self._key(req, p)
@@ -109,7 +111,7 @@ class ExternalKeyRoutes(SystemRoutes):
 
     @delete("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
     async def delete_external_key(self, req: CoreRequest, p: KeyName) -> None:
-        """Delete the name of a key, and all permissions to use it. The key itself is not deleted."""
+        """Delete a key's registration and all grants for it. The key itself is not deleted."""
         req.tenant.external_keys.delete_key(req.root, p.config, p.key)
 
     @list_("external-keys/configs/{config}/keys/{key}/grants", in_namespaces=True)
@@ -120,18 +122,20 @@ class ExternalKeyRoutes(SystemRoutes):
     @update("external-keys/configs/{config}/keys/{key}/grants/{mount:some}", in_namespaces=True)
     @delete("external-keys/configs/{config}/keys/{key}/grants/{mount:some}", in_namespaces=True)
     async def change_key_grant(self, req: CoreRequest, p: Grant) -> None:
-        """Allow a mount to use a key. To forbid it, delete this."""
+        """Grant a mount access to a key. Delete the grant to revoke the access."""
         key, mount = await self._key(req, p), f"{p.mount}/"
-        mounts = [*(each for each in key.mounts if each != mount), *([mount] if req.op != "delete" else [])]
+        mounts = [*(other for other in key.mounts if other != mount), *([mount] if req.op != "delete" else [])]
         await req.tenant.external_keys.put_key(req.root, p.config, p.key, replace(key, mounts=mounts), verify=False)
 
     async def _config(self, req: CoreRequest, name: str) -> Mapping[str, Any]:
+        """Return the settings of an external key configuration. Raises InvalidRequest if it does not exist."""
         settings = await req.tenant.external_keys.config(req.root, name)
         if settings is None:
             raise InvalidRequest(f'config "{name}" not found')
         return settings
 
     async def _key(self, req: CoreRequest, p: KeyName) -> StoredKey:
+        """Return a registered external key. Raises InvalidRequest if it does not exist."""
         key = await req.tenant.external_keys.key(req.root, p.config, p.key)
         if key is None:
             raise InvalidRequest(f'key "{p.key}" not found')
@@ -139,6 +143,6 @@ class ExternalKeyRoutes(SystemRoutes):
 
 
 def _merged(old: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings after a request with the body ``new``. Null removes a setting."""
+    """Merge the request body ``new`` into the stored settings. A null value removes a setting."""
     merged = {**old, **new}
     return {name: value for name, value in merged.items() if value is not None and name not in _NOT_STORED}

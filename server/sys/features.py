@@ -1,4 +1,6 @@
-"""Features that an operator can enable: ``sys/activation-flags`` and ``sys/experiments``; and ``sys/well-known``."""
+"""Vault's feature endpoints, which have fixed responses here: ``sys/activation-flags``, ``sys/experiments`` and
+``sys/well-known``.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ class FeatureRoutes(SystemRoutes):
 
     @update(f"activation-flags/{_DEDUPLICATION}/activate", writes=False, node="any")
     async def activate_deduplication(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Make sure that no two entities or groups have the same name. Here this is always so."""
+        """Enforce unique names for entities and groups. This server always does, so the request has no effect."""
         return _ACTIVATED
 
     @read("experiments", node="any")
@@ -35,15 +37,15 @@ class FeatureRoutes(SystemRoutes):
 
     @read("well-known", node="any")
     async def well_known(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show which mounts answer paths below /.well-known/. No engine here has such paths."""
+        """List the mounts that serve paths under /.well-known/. No engine on this server has such paths."""
         return {}
 
     @list_("well-known", node="any")
     async def well_known_labels(self, req: CoreRequest, p: NoParams) -> None:
-        """List the labels of paths below /.well-known/."""
+        """List the labels of paths under /.well-known/."""
         raise NotFound("")
 
     @read("well-known/{label}", node="any")
     async def well_known_label(self, req: CoreRequest, p: LabelParams) -> None:
-        """Show the mount that answers a path below /.well-known/."""
+        """Read which mount serves a path under /.well-known/."""
         raise NotFound("")

@@ -1,4 +1,4 @@
-"""The metrics whose values are taken from the parts of the server when they are read."""
+"""Gauges and counters whose values are collected from the server's components when the metrics are read."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ class _Server(Protocol):
 
 
 def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -> None:
-    """Registers the metrics of a server, sealed or not."""
+    """Register the server's gauges and counters. They can be collected whether the server is sealed or not."""
 
-    def state() -> Iterator[Value]:
+    def collect_gauges() -> Iterator[Value]:
         cluster = server.cluster["cluster_name"]
         yield value("core.active", float(server.namespaces is not None and server.namespaces.active), cluster=cluster)
         yield value("core.unsealed", float(server.namespaces is not None), cluster=cluster)
@@ -59,7 +59,7 @@ def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -
                 yield value("quota.lease_count.max", limit.max_leases, name=limit.name)
                 yield value("quota.lease_count.counter", namespaces.leases_of(limit), name=limit.name)
 
-    def counted() -> Iterator[Value]:
+    def collect_counters() -> Iterator[Value]:
         for path, device in audit.devices.items():
             yield value("audit.device_missed_entries", device.channel.lost, device=path)
         if (namespaces := server.namespaces) is not None:
@@ -80,20 +80,21 @@ def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -
 
     for timing in getattr(seal.physical, "timings", ()):  # some stores measure timings themselves
         metrics.adopt(timing)
-    metrics.gauges("core", state)
-    metrics.counts("core", counted)
+    metrics.gauges("core", collect_gauges)
+    metrics.counts("core", collect_counters)
     runtime.register(metrics)
 
 
 def _mount_tables(tenants: Iterable[Tenant], cluster: str) -> Iterator[Value]:
+    """Yield the number of entries and the size in bytes of each mount table, summed over all namespaces."""
     entries = collections.Counter[tuple[str, bool]]()
     sizes = collections.Counter[tuple[str, bool]]()
     for mount in chain.from_iterable(tenant.router for tenant in tenants):
         row = mount.entry.table, mount.entry.local
         entries[row] += 1
         sizes[row] += len(mount.entry.dump())
-    for table, shown in _TABLES.items():
+    for table, type_label in _TABLES.items():
         for local in (False, True):
-            labels = {"cluster": cluster, "local": str(local).lower(), "type": shown}
+            labels = {"cluster": cluster, "local": str(local).lower(), "type": type_label}
             yield value("core.mount_table.num_entries", entries[table, local], **labels)
             yield value("core.mount_table.size", sizes[table, local], **labels)

@@ -58,17 +58,22 @@ class GrantRoutes(SystemRoutes):
             if not endpoints_of(mount):
                 continue
             async for holder in holders.holders_in(req, mount):
-                own = MountGrants(holder.record.grants, mount.entry.uuid)
-                deciding = own.deciding_path(name)
-                paths = [*([] if deciding is None else [deciding]), *(own.inside(name) if is_folder(name) else ())]
+                mount_grants = MountGrants(holder.record.grants, mount.entry.uuid)
+                deciding = mount_grants.deciding_path(name)
+                paths = [
+                    *([] if deciding is None else [deciding]),
+                    *(mount_grants.inside(name) if is_folder(name) else ()),
+                ]
                 if not paths or not holders.may_see(req, holder):
                     continue
                 if len(grants) >= _MAX_LISTED_GRANTS:
                     return Response({"grants": grants}, warnings=["There are more grants. Specify a path."])
                 await FurtherRequests(req).ask("read", holder.path, handler=nothing)
                 await holders.authorize_reading(req, holder)
-                who = {"kind": holder.directory.kind, "id": holder.record.id, "name": holder.record.name}
-                grants += [who | {"path": mount.point + path, "level": own.levels[path]} for path in paths]
+                holder_fields = {"kind": holder.directory.kind, "id": holder.record.id, "name": holder.record.name}
+                grants += [
+                    holder_fields | {"path": mount.point + path, "level": mount_grants.levels[path]} for path in paths
+                ]
         return Response({"grants": grants})
 
     @list_(*(f"grants/{kind}/name" for kind in _KINDS), node="any", **_OPEN)
@@ -165,14 +170,19 @@ class GrantRoutes(SystemRoutes):
 
 
 def _kind(req: CoreRequest) -> str:
+    """Return whether the request path refers to an ``entity`` or a ``group``, as that word."""
     return next(segment for segment in req.path.split("/") if segment in _KINDS)
 
 
 async def _holder(req: CoreRequest, p: HolderParams) -> Holder:
+    """Return the entity or group that the request names. Raises NotFound if it does not exist."""
     return await holders.find_holder(req, _kind(req), p.id, p.name)
 
 
 async def _change(req: CoreRequest, p: GrantsParams, *, keep_others: bool) -> Response:
+    """Authorize and apply a change to an entity's or group's grants. With ``keep_others``, grants that are not named
+    are kept.
+    """
     holder = await _holder(req, p)
     await holders.authorize_granting(req, holder)
     if "grants" not in p.given:
@@ -183,6 +193,7 @@ async def _change(req: CoreRequest, p: GrantsParams, *, keep_others: bool) -> Re
 
 
 async def _generated_policies(req: CoreRequest, holder: Holder) -> dict[str, GeneratedPolicy]:
+    """Return the holder's policies that the UI of earlier releases generated and that the caller may read, by name."""
     generated = {}
     for name in holder.record.policies:
         stored = await req.tenant.policies.get(req.root, name)

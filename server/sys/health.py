@@ -76,7 +76,7 @@ class HealthRoutes(SystemRoutes):
             "version": VAULT_VERSION,
             "caveau_version": __version__,
             "enterprise": False,
-            "echo_duration_ms": 0,  # only Vault's nodes measure this and the next two values
+            "echo_duration_ms": 0,  # only Vault's nodes measure these three values
             "clock_skew_ms": 0,
             "replication_primary_canary_age_ms": 0,
         }
@@ -93,7 +93,9 @@ class HealthRoutes(SystemRoutes):
         return Response(data=body, status=codes[self._state(initialized)], bare=True)
 
     def _state(self, initialized: bool) -> str:
-        """The state of the server: the name of the parameter that has its status code."""
+        """Return the name of the status code parameter that matches the server's current state, such as
+        ``sealedcode``.
+        """
         server, role = self.server, self.server.role
         if role.removed:
             return "removedcode"
@@ -115,11 +117,11 @@ class HealthRoutes(SystemRoutes):
             return Response(data=await self._leader_of_store(), bare=True)
         if self.server.sealed:
             raise Sealed
-        status, itself, role = raft.engine.status, raft.engine.is_leader, self.server.role
+        status, is_self, role = raft.engine.status, raft.engine.is_leader, self.server.role
         leader = None if status.leader is None else await raft.ask(status.leader, again=False)
-        answer = {
+        body = {
             "ha_enabled": True,
-            "is_self": itself,
+            "is_self": is_self,
             "leader_address": leader.api_addr if leader else "",
             "leader_cluster_address": leader.cluster_addr if leader else "",
             "performance_standby": role.follows and role.reads_here,
@@ -127,12 +129,14 @@ class HealthRoutes(SystemRoutes):
             "raft_committed_index": status.commit_index,
             "raft_applied_index": status.last_applied,
         }
-        if itself:
-            answer["active_time"] = rfc3339(raft.active_since)
-        return Response(data=answer, bare=True)
+        if is_self:
+            body["active_time"] = rfc3339(raft.active_since)
+        return Response(data=body, bare=True)
 
     async def _leader_of_store(self) -> dict[str, Any]:
-        """The active node of servers that take turns with a shared store."""
+        """Return the ``sys/leader`` response of a server without Raft, which is either standalone or uses an HA lock in
+        shared storage.
+        """
         role = self.server.role
         if not isinstance(role, Turns):
             return {"ha_enabled": False, "is_self": False, "active_time": _NEVER, "leader_address": "", **_NO_CLUSTER}
@@ -160,37 +164,40 @@ class HealthRoutes(SystemRoutes):
         return Response(data={"nodes": [node]}, flat=True)
 
     async def _members(self, raft: Cluster) -> list[dict[str, Any]]:
-        """The reachable nodes, with their own data about themselves."""
+        """Query all cluster nodes concurrently, and return the ``sys/ha-status`` entries of those that respond."""
         members, leader = raft.engine.status.configuration.servers, raft.engine.leader
-        told = await asyncio.gather(*map(raft.ask, members))
+        node_infos = await asyncio.gather(*map(raft.ask, members))
         now = rfc3339(self.clock.time())
         return [
             {
-                "hostname": about.hostname,
-                "api_address": about.api_addr,
-                "cluster_address": about.cluster_addr,
-                "active_node": leader is not None and about.id == leader.id,
-                "last_echo": None if about.id == raft.node else now,
-                "version": about.version,
-                "upgrade_version": about.version,
+                "hostname": info.hostname,
+                "api_address": info.api_addr,
+                "cluster_address": info.cluster_addr,
+                "active_node": leader is not None and info.id == leader.id,
+                "last_echo": None if info.id == raft.node else now,
+                "version": info.version,
+                "upgrade_version": info.version,
             }
-            for about in told
-            if about is not None
+            for info in node_infos
+            if info is not None
         ]
 
     @read("replication/status", auth=False, in_namespaces=True, setting="disable_replication_status_endpoints")
     async def replication(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the replication status: there is no replication to other clusters."""
-        off = {"mode": "disabled"}  # as Vault's free edition shows it, and for each kind as its Enterprise edition does
-        return Response(data=off | {"dr": off, "performance": off})
+        # Vault Community reports the mode at the top level, and Vault Enterprise for each kind of replication.
+        disabled = {"mode": "disabled"}
+        return Response(data=disabled | {"dr": disabled, "performance": disabled})
 
 
 def _codes(p: HealthParams) -> dict[str, int]:
-    """The status code for each state, by the name of its parameter. Raises InvalidRequest."""
+    """Return the HTTP status code for each server state, by parameter name. Raises InvalidRequest for an invalid
+    parameter.
+    """
     codes = {name: _code(getattr(p, name), default) for name, default in _CODES.items()}
-    for like_active, standby in ((p.standbyok, "standbycode"), (p.perfstandbyok, "performancestandbycode")):
+    for standby_ok, standby in ((p.standbyok, "standbycode"), (p.perfstandbyok, "performancestandbycode")):
         try:
-            if parse_bool(like_active):
+            if parse_bool(standby_ok):
                 codes[standby] = codes["activecode"]
         except ValueError:
             raise InvalidRequest("") from None
@@ -198,6 +205,9 @@ def _codes(p: HealthParams) -> dict[str, int]:
 
 
 def _code(raw: str, default: int) -> int:
+    """Parse an HTTP status code, or return ``default`` if ``raw`` is empty. Raises InvalidRequest unless it is 200 to
+    599.
+    """
     if not raw:
         return default
     if not (raw.isascii() and raw.isdigit() and 200 <= int(raw) <= 599):

@@ -19,7 +19,7 @@ from .base import SystemRoutes
 class HostRoutes(SystemRoutes):
     @read("host-info[/]", node="this")
     async def host_info(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show information about the server's machine."""
+        """Read information about the server's host."""
         from ..telemetry import host  # psutil is only needed here
 
         return await asyncio.to_thread(host.describe) | {"timestamp": rfc3339(self.clock.time())}
@@ -29,7 +29,7 @@ class HostRoutes(SystemRoutes):
         """List the versions that have used this store, with the time of their first start."""
         info: dict[str, dict[str, Any]] = {}
         for entry in orjson.loads(await req.root.get(VERSIONS_KEY) or b"[]"):
-            version, _, own = entry["version"].partition(_OWN)
+            version, _, caveau_version = entry["version"].partition(_OWN)
             installed = rfc3339(int(entry["installed"]))
             if version not in info:
                 info[version] = {
@@ -38,46 +38,46 @@ class HostRoutes(SystemRoutes):
                     "build_date": entry["build_date"],
                     "caveau_versions": {},
                 }
-            info[version]["caveau_versions"][own] = installed
+            info[version]["caveau_versions"][caveau_version] = installed
         return {"keys": list(info), "key_info": info}
 
     @read("config/state/sanitized", node="this")
     async def sanitized_config(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the server's configuration without secrets."""
         config = self.server.config
-        shown: dict[str, Any] = {**_FIXED}
+        data: dict[str, Any] = {**_FIXED}
         for name in (
             "allow_audit_log_prefixing", "api_addr", "cache_size", "cluster_addr", "cluster_name", "disable_cache",
             "disable_clustering", "enable_response_header_hostname", "enable_response_header_raft_node_id",
             "enable_unauthenticated_access", "introspection_endpoint", "log_format", "log_level", "log_requests_level",
             "pid_file", "plugin_directory", "raw_storage_endpoint",
         ):  # fmt: skip
-            shown[name] = getattr(config, name)
+            data[name] = getattr(config, name)
         for name in ("default_lease_ttl", "max_lease_ttl", "default_max_request_duration"):
-            shown[name] = int(getattr(config, name))
-        shown["enable_ui"] = config.ui
-        shown["listeners"] = [{"type": each.type, "config": _listener(each)} for each in config.listeners]
-        shown["seals"] = [
-            {"type": each.type, "name": each.name or each.type, "priority": each.priority, "disabled": each.disabled}
-            for each in config.seals or (SealConfig(type="shamir", priority=1),)
+            data[name] = int(getattr(config, name))
+        data["enable_ui"] = config.ui
+        data["listeners"] = [{"type": listener.type, "config": _listener(listener)} for listener in config.listeners]
+        data["seals"] = [
+            {"type": seal.type, "name": seal.name or seal.type, "priority": seal.priority, "disabled": seal.disabled}
+            for seal in config.seals or (SealConfig(type="shamir", priority=1),)
         ]
         if config.storage is not None:
-            shown["storage"] = {
+            data["storage"] = {
                 "type": config.storage.type,
                 "redirect_addr": config.api_addr,
                 "cluster_addr": config.cluster_addr,
                 "disable_clustering": config.disable_clustering,
             }
             if config.storage.type == "raft":
-                shown["storage"]["raft"] = {name: config.storage.options.get(name, "") for name in _OF_RAFT}
+                data["storage"]["raft"] = {name: config.storage.options.get(name, "") for name in _OF_RAFT}
         if config.registration is not None:
-            shown["service_registration"] = {"type": "kubernetes"}
-        shown["telemetry"] = {
+            data["service_registration"] = {"type": "kubernetes"}
+        data["telemetry"] = {
             "disable_hostname": config.telemetry.disable_hostname,
             "metrics_prefix": config.telemetry.metrics_prefix,
             "prometheus_retention_time": int(config.telemetry.prometheus_retention_time),
         }
-        return shown
+        return data
 
 
 _FIXED: Mapping[str, Any] = {
@@ -87,7 +87,7 @@ _FIXED: Mapping[str, Any] = {
     "imprecise_lease_role_tracking": False, "plugin_file_permissions": 0, "plugin_file_uid": 0, "plugin_tmpdir": "",
     "post_unseal_trace_directory": "", "remove_irrevocable_lease_after": 0,
 }  # fmt: skip
-"""How this server behaves where Vault has a setting."""
+"""Vault settings that cannot be configured here, with the values that describe this server's behaviour."""
 _OF_RAFT = ("max_entry_size", "node_id", "path")
 VERSIONS_KEY = "core/versions"
 _OWN = "+caveau."
@@ -105,7 +105,7 @@ def previous_versions(raw: bytes | None) -> list[dict[str, Any]]:
 
 
 def record_version(raw: bytes | None, build_date: str, now: float) -> bytes | None:
-    """Add the running version to the history if it is new. Returns None if nothing changes."""
+    """Return the serialized version history with the running version as its last entry, or None if it already is."""
     entries: list[dict[str, Any]] = orjson.loads(raw or b"[]")
     if entries and entries[-1]["version"] == _RUNNING:
         return None
@@ -114,10 +114,11 @@ def record_version(raw: bytes | None, build_date: str, now: float) -> bytes | No
 
 
 def _listener(config: ListenerConfig) -> dict[str, Any]:
-    shown: dict[str, Any] = {"address": config.address, "tls_disable": config.tls_disable}
-    if config.tls_acme_domains:  # who issues its certificate, for the page that helps devices to trust it
-        shown["tls_acme_ca_directory"] = config.tls_acme_ca_directory
+    """Return the settings of a listener that are safe to expose."""
+    data: dict[str, Any] = {"address": config.address, "tls_disable": config.tls_disable}
+    if config.tls_acme_domains:  # The UI needs the certificate's issuer for the page that helps devices to trust it.
+        data["tls_acme_ca_directory"] = config.tls_acme_ca_directory
     for name in ("disable_unauthed_generate_root_endpoints", "disable_unauthed_rekey_endpoints"):
         if getattr(config, name):  # for the UI's warning about operations that need no token
-            shown[name] = True
-    return shown
+            data[name] = True
+    return data

@@ -1,4 +1,4 @@
-"""``sys/intents``: work in other systems that requests have neither completed nor undone."""
+"""``sys/intents``: operations in external systems that a request started, but neither completed nor rolled back."""
 
 from __future__ import annotations
 
@@ -15,21 +15,28 @@ class IntentId(Params):
 
 
 class IntentRoutes(SystemRoutes):
-    """Work in other systems that remains after failed requests or a crash. Engines recover it automatically. If an
-    entry stays here for long, its error shows why this fails."""
+    """Unfinished operations in external systems, left by failed requests or a crash.
+
+    Engines recover them automatically. If an entry stays for long, its error shows why the recovery fails.
+    """
 
     @list_("intents", sudo=True, in_namespaces=True)
     async def list_intents(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the remaining work, with the error of the last attempt to recover it."""
-        left = existing(await req.tenant.intents.all())
-        return {"keys": [each.id for each in left], "key_info": {each.id: each.describe() for each in left}}
+        """List the unfinished operations, each with the error of its last recovery attempt."""
+        intents = existing(await req.tenant.intents.all())
+        return {
+            "keys": [intent.id for intent in intents],
+            "key_info": {intent.id: intent.describe() for intent in intents},
+        }
 
     @update("intents/{id}/recover", sudo=True, writes=False, in_namespaces=True)
     async def recover_intent(self, req: CoreRequest, p: IntentId) -> None:
-        """Undo or complete the work now."""
+        """Roll back or complete an unfinished operation now."""
         await req.tenant.intents.recover(p.id)
 
     @delete("intents/{id}", sudo=True, in_namespaces=True)
     async def forget_intent(self, req: CoreRequest, p: IntentId) -> None:
-        """Delete the entry. Its effects in the other system may remain, and you have to remove them yourself."""
+        """Delete an intent without recovering it. Its effects in the external system may remain, and you must clean
+        them up yourself.
+        """
         await req.tenant.intents.forget(req.root, p.id)

@@ -44,16 +44,16 @@ class InternalRoutes(SystemRoutes):
     async def ui_mounts(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the mounts that the caller may see. Without a token, these are the public ones."""
         token = _caller(req)
-        shown: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
+        data: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
         for mount in req.tenant.router:
             entry = mount.entry
             visible = entry.config.listing_visibility == "unauth"
             if not visible and (token is None or not await self._reaches(req.tenant, token, mount)):
                 continue
             kind = "auth" if entry.table == "auth" else "secret"
-            brief = {"description": entry.description, "options": entry.options, "type": entry.shown_type}
-            shown[kind][entry.path] = brief if token is None else _described_with_ttls(req.tenant, mount)
-        return shown
+            summary = {"description": entry.description, "options": entry.options, "type": entry.shown_type}
+            data[kind][entry.path] = summary if token is None else _described_with_ttls(req.tenant, mount)
+        return data
 
     @read("internal/ui/mounts/{path:some}", auth=False, in_namespaces=True, node="any")
     async def ui_mount(self, req: CoreRequest, p: MountPath) -> dict[str, Any]:
@@ -61,29 +61,29 @@ class InternalRoutes(SystemRoutes):
         token = req.token
         if token is None:
             raise refusal(req.incoming)
-        namespaces, here = req.tenant.namespaces, req.tenant.namespace
-        namespace, path = namespaces.find(here.path, p.path)
+        namespaces, current = req.tenant.namespaces, req.tenant.namespace
+        namespace, path = namespaces.find(current.path, p.path)
         namespaces.check_lock(namespace)
         tenant = await namespaces.tenant(namespace)
-        found = tenant.router.match(path)
-        if found is None or not await self._reaches(tenant, token, found[0]):
+        match = tenant.router.match(path)
+        if match is None or not await self._reaches(tenant, token, match[0]):
             raise PermissionDenied(
                 "preflight capability check returned 403, please ensure client's policies grant access to path "
                 f'"{p.path.strip("/")}/"'
             )
-        shown = _described_with_ttls(tenant, found[0]) | {
-            "path": namespace.path.removeprefix(here.path) + found[0].entry.path
+        data = _described_with_ttls(tenant, match[0]) | {
+            "path": namespace.path.removeprefix(current.path) + match[0].entry.path
         }
         seconds = int(self.server.config.keep_deleted_for)
-        return shown | {"keep_deleted_for": seconds} if seconds else shown
+        return data | {"keep_deleted_for": seconds} if seconds else data
 
     @read("internal/ui/resultant-acl", in_namespaces=True, node="any")
     async def resultant_acl(self, req: CoreRequest, p: ResultantParams) -> dict[str, Any]:
-        """Show the combined policies of the caller's token. With a path, show only which rule decides about it."""
+        """Read the combined ACL of the caller's token. With a path, return only the rule that decides access to it."""
         if p.path:
-            found = await explained(req, req.caller, p.path, p.operation)
-            del found["sudo_required"]  # this would reveal the types of mounts that the caller may not see
-            return found
+            explanation = await explained(req, req.caller, p.path, p.operation)
+            del explanation["sudo_required"]  # this would reveal the types of mounts that the caller may not see
+            return explanation
         return {"chroot_namespace": "", **await asyncio.to_thread(req.permissions.resultant)}
 
     @read("internal/ui/namespaces", auth=False, in_namespaces=True, node="any")
@@ -92,62 +92,65 @@ class InternalRoutes(SystemRoutes):
         if req.token is None:
             raise refusal(req.incoming)
         acl = await req.tenant.acl(req.token)
-        below = [each.name for each in req.tenant.namespaces.below(req.tenant.namespace) if not each.tainted]
-        keys = [name for name in below if acl.grants_under(req.tenant.below(req.token, name))]
-        if not below:
-            keys = [""]  # only this one
+        children = [child.name for child in req.tenant.namespaces.below(req.tenant.namespace) if not child.tainted]
+        keys = [name for name in children if acl.grants_under(req.tenant.below(req.token, name))]
+        if not children:
+            keys = [""]  # only the current namespace
         return {"keys": keys} if keys else {}
 
     @read("internal/ui/feature-flags", auth=False, node="any")
     async def ui_feature_flags(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the features of the server that its web page asks for. There are none."""
+        """List the feature flags that Vault's UI queries. There are none."""
         return Response(data={"feature_flags": None}, bare=True)
 
     @read("internal/ui/authenticated-messages", in_namespaces=True, node="any")
     @read("internal/ui/unauthenticated-messages", auth=False, in_namespaces=True, node="any")
     async def ui_messages(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the messages that the operator shows to users of the web page. Only Vault Enterprise has any."""
+        """List the custom messages that the UI displays to users. Only Vault Enterprise has any."""
         return {}
 
     @read("internal/specs/openapi", auth=False, in_namespaces=True, node="any")
     @update("internal/specs/openapi", auth=False, writes=False, in_namespaces=True, node="any")
     async def openapi(self, req: CoreRequest, p: OpenApiParams) -> Response:
-        """Describe the paths that the caller may use, as OpenAPI 3."""
+        """Generate an OpenAPI 3 document for the paths that the caller may use."""
         token = _caller(req)
         mounts = [
             mount
             for mount in req.tenant.router
             if mount.point == "sys/" or (token is not None and await self._reaches(req.tenant, token, mount))
         ]
-        own = {
+        plugin_documents = {
             mount.point: await _own_description(mount.point, mount.engine)
             for mount in mounts
             if isinstance(mount.engine, HostedEngine)
         }
-        described = await asyncio.to_thread(_described, mounts, own, generic=p.generic_mount_paths)
-        return Response(data=described, bare=True)
+        document = await asyncio.to_thread(_described, mounts, plugin_documents, generic=p.generic_mount_paths)
+        return Response(data=document, bare=True)
 
     async def _reaches(self, tenant: Tenant, token: TokenEntry, mount: Mount) -> bool:
+        """Return whether a token's policies grant access to any path under a mount."""
         acl = await tenant.acl(token)
         return acl.grants_under(tenant.below(token, mount.point))
 
 
 def _described_with_ttls(tenant: Tenant, mount: Mount) -> dict[str, Any]:
-    """A mount with the lifetimes that apply to it, where ``sys/mounts`` has 0 for the server's default."""
-    shown = describe(mount)
+    """Describe a mount with its effective TTLs, where ``sys/mounts`` reports 0 for the server's default."""
+    data = describe(mount)
     default, maximum = tenant.ttls(mount.point)
-    return shown | {"config": shown["config"] | {"default_lease_ttl": default, "max_lease_ttl": maximum}}
+    return data | {"config": data["config"] | {"default_lease_ttl": default, "max_lease_ttl": maximum}}
 
 
 def _caller(req: CoreRequest) -> TokenEntry | None:
-    """The token of a request that does not require one. Raises PermissionDenied if it is invalid."""
+    """Return the token of a request that does not require one, or None. Raises PermissionDenied if an invalid token was
+    sent.
+    """
     if req.token is None and req.incoming.token:
         raise refusal(req.incoming)
     return req.token
 
 
 async def _own_description(point: str, engine: HostedEngine) -> Mapping[str, Any]:
-    """The OpenAPI document that an engine has itself, without paths if it does not answer."""
+    """Return the OpenAPI document that a plugin provides, or an empty one if the plugin fails to respond."""
     try:
         return (await engine.describe("")).get("openapi") or {}
     except CaveauError as error:
@@ -155,16 +158,18 @@ async def _own_description(point: str, engine: HostedEngine) -> Mapping[str, Any
         return {}
 
 
-def _described(mounts: Iterable[Mount], own: Mapping[str, Mapping[str, Any]], *, generic: bool) -> dict[str, Any]:
-    """The OpenAPI document of some mounts. This takes half a millisecond for each. ``own``: the documents of engines
-    that have one, by mount point.
+def _described(
+    mounts: Iterable[Mount], plugin_documents: Mapping[str, Mapping[str, Any]], *, generic: bool
+) -> dict[str, Any]:
+    """Build the OpenAPI document for ``mounts``, which takes about half a millisecond per mount.
 
-    Its paths are already JSON, because orjson lets no other thread run until it has written the whole document.
+    ``plugin_documents`` holds the documents that plugins provide, by mount point. The paths in the result are already
+    serialized, because orjson holds the GIL until it has written a whole document.
     """
     items: dict[str, Any] = {}
     for mount in mounts:
-        if (written := own.get(mount.point)) is not None:
-            items |= openapi.included(written, _prefix(mount, generic), mount.entry.type)
+        if (plugin_document := plugin_documents.get(mount.point)) is not None:
+            items |= openapi.included(plugin_document, _prefix(mount, generic), mount.entry.type)
             continue
         names = operation_names(mount.entry)
         items |= openapi.paths(type(mount.engine), _prefix(mount, generic), mount.entry.tag, names=names)
@@ -173,8 +178,8 @@ def _described(mounts: Iterable[Mount], own: Mapping[str, Mapping[str, Any]], *,
 
 
 def _prefix(mount: Mount, generic: bool) -> str:
-    """The path of an engine in the document: its mount path, or a parameter for it."""
+    """Return a mount's path prefix in the OpenAPI document: its mount path or, if ``generic``, a path parameter."""
     if not generic or mount.entry.type.removeprefix("ns_") in ("system", "token", "cubbyhole", "identity"):
         return mount.point
-    kind = f"{re.sub('[^A-Za-z0-9]', '_', mount.entry.path.strip('/'))}_mount_path"
-    return f"auth/{{{kind}}}/" if mount.entry.table == "auth" else f"{{{kind}}}/"
+    parameter = f"{re.sub('[^A-Za-z0-9]', '_', mount.entry.path.strip('/'))}_mount_path"
+    return f"auth/{{{parameter}}}/" if mount.entry.table == "auth" else f"{{{parameter}}}/"

@@ -1,4 +1,4 @@
-"""``sys/leases``: look up, list, renew and revoke leases, also under their older paths."""
+"""``sys/leases``: looks up, lists, renews and revokes leases, including through the legacy paths."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ..mounts.canonical import LEASE_ID, LEASE_PREFIX, resolve_lease_path
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, measured
 
-_SHOWN = 10_000  # default number of irrevocable leases in an answer
+_SHOWN = 10_000  # irrevocable leases per response
 
 
 class LookupParams(Params):
@@ -24,7 +24,9 @@ class LeaseParams(LookupParams):
     url_lease_id: Annotated[str, Field("Id of the lease, as part of the path.", LEASE_ID)] = ""
 
     def id(self) -> str:
-        """The id in the path, to which policies apply, or else the one in the body."""
+        """Return the lease ID. One in the path takes precedence over one in the body, because policies are checked
+        against the path.
+        """
         if not (self.lease_id or self.url_lease_id):
             raise InvalidRequest("lease_id must be specified")
         return self.url_lease_id or self.lease_id
@@ -60,25 +62,26 @@ class IrrevocableParams(CountParams):
 
 
 class LeaseRoutes(SystemRoutes):
-    """Leases. Routes that change several leases have no transaction of their own, because each lease is revoked in a
-    separate one."""
+    """Lease management. Routes that change several leases do not run in a transaction, because each lease is revoked in
+    its own.
+    """
 
     @update("leases/lookup", writes=False, in_namespaces=True, node="any")
     @measured("expire.fetch-lease-times")
     async def lookup_lease(self, req: CoreRequest, p: LookupParams) -> dict[str, Any]:
-        """Show a lease."""
+        """Read a lease's metadata."""
         if not p.lease_id:
             raise InvalidRequest("lease_id must be specified")
-        shown = await req.tenant.leases.describe(req.root, await _stored_id(req, p.lease_id))
-        if shown is None:
+        data = await req.tenant.leases.describe(req.root, await _stored_id(req, p.lease_id))
+        if data is None:
             raise InvalidRequest("invalid lease")
         if path := req.tenant.namespace.path:
-            shown["namespace_path"] = path
-        return shown
+            data["namespace_path"] = path
+        return data
 
     @list_("leases/lookup[/{prefix:path}]", sudo=True, in_namespaces=True, node="any")
     async def list_leases(self, req: CoreRequest, p: ListParams) -> dict[str, Any]:
-        """List the ids of leases under a path."""
+        """List the IDs of the leases under a path."""
         children = req.tenant.leases.index.children
         keys = [key for prefix in await _spellings(req, p.prefix) for key in await children(prefix)]
         return {"keys": existing(sorted(set(keys)))}
@@ -131,20 +134,20 @@ class LeaseRoutes(SystemRoutes):
 
     @read("leases", sudo=True, in_namespaces=True)
     async def irrevocable_leases(self, req: CoreRequest, p: IrrevocableParams) -> Response:
-        """List irrevocable leases, with the reasons."""
+        """List irrevocable leases, each with the error that prevented its revocation."""
         if p.type != "irrevocable":
             raise NotFound
         limit = _limit(p.limit)
         leases = req.tenant.leases
-        found = await leases.irrevocable(limit + 1 if limit else 0)
-        shown = [
+        entries = await leases.irrevocable(limit + 1 if limit else 0)
+        items = [
             {"lease_id": entry.id, "mount_id": leases.accessor(entry.id), "error": entry.error}
-            for entry in found[: limit or None]
+            for entry in entries[: limit or None]
         ]
         warnings = []
-        if len(found) > len(shown):
+        if len(entries) > len(items):
             warnings.append(f'There are more than {limit} irrevocable leases; use limit "none" to get all of them.')
-        return Response(data={"lease_count": len(shown), "leases": shown}, warnings=warnings)
+        return Response(data={"lease_count": len(items), "leases": items}, warnings=warnings)
 
     @read("leases/count", in_namespaces=True)
     async def count_leases(self, req: CoreRequest, p: CountParams) -> dict[str, Any]:
@@ -157,8 +160,11 @@ class LeaseRoutes(SystemRoutes):
 
 
 async def _spellings(req: CoreRequest, prefix: str) -> list[str]:
-    """Return the prefixes under which the leases of a path are stored: the canonical one, which was authorized, and the
-    one that the client has written, because earlier releases kept the spelling of the request in a lease ID."""
+    """Return the prefixes under which the leases of a path may be stored.
+
+    These are the canonical prefix, which was authorized, and the one that the client sent, because earlier releases
+    kept the request's spelling in lease IDs.
+    """
     return list(dict.fromkeys((await resolve_lease_path(req.tenant.router, req.root, prefix), prefix)))
 
 
@@ -170,7 +176,7 @@ async def _stored_id(req: CoreRequest, id_: str) -> str:
 
 
 def _limit(text: str) -> int:
-    """The maximum number of leases to show; 0 for all."""
+    """Parse the ``limit`` parameter into the maximum number of leases to return, where 0 means all."""
     if not text:
         return _SHOWN
     if text == "none":

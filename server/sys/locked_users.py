@@ -27,15 +27,17 @@ class LockedUserRoutes(SystemRoutes):
     @read("locked-users", in_namespaces=True)
     async def list_locked_users(self, req: CoreRequest, p: LockedParams) -> dict[str, Any]:
         """Show locked users, by namespace and auth mount."""
-        here, namespaces = req.tenant.namespace, req.tenant.namespaces
-        for namespace in await stored(req.root, namespaces.below(here, deep=True)):
+        current, namespaces = req.tenant.namespace, req.tenant.namespaces
+        for namespace in await stored(req.root, namespaces.below(current, deep=True)):
             with contextlib.suppress(NotFound):  # it is being deleted
                 await namespaces.tenant(namespace)  # loads its lockouts
         locked = [
-            each for each in req.tenant.current.lockout.locked(here, p.mount_accessor) if may_below(req, each[0].path)
+            entry
+            for entry in req.tenant.current.lockout.locked(current, p.mount_accessor)
+            if may_below(req, entry[0].path)
         ]
         by_namespace: list[dict[str, Any]] = []
-        for namespace, mounts in locked or [(here, {})]:
+        for namespace, mounts in locked or [(current, {})]:
             if p.mount_accessor:
                 mounts.setdefault(p.mount_accessor, [])
             by_namespace.append({
@@ -47,7 +49,7 @@ class LockedUserRoutes(SystemRoutes):
                     for accessor, names in mounts.items()
                 ],
             })  # fmt: skip
-        return {"by_namespace": by_namespace, "total": sum(each["counts"] for each in by_namespace)}
+        return {"by_namespace": by_namespace, "total": sum(entry["counts"] for entry in by_namespace)}
 
     @update("locked-users/{mount_accessor:segment}/unlock/{alias_identifier:some}", writes=False, in_namespaces=True)
     async def unlock_user(self, req: CoreRequest, p: LockedUser) -> None:

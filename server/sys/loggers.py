@@ -82,11 +82,12 @@ class LoggerRoutes(SystemRoutes):
         server, tenant = self.server, self.server.tenant
         watcher = Monitor(level, logs.FORMATS[format]())
         lines = watcher.lines(lambda: server.stopping or server.tenant is not tenant)
-        kind = JSON_LINES if format == "json" else "text/plain; charset=utf-8"
-        return Response(stream=lines, headers={"Content-Type": kind})
+        content_type = JSON_LINES if format == "json" else "text/plain; charset=utf-8"
+        return Response(stream=lines, headers={"Content-Type": content_type})
 
 
 def _set(name: str, level: int | None) -> None:
+    """Set the level of one logger, or of all if ``name`` is empty. A level of None restores the configured level."""
     if not name:
         log_levels.set_all(level)
         return

@@ -33,20 +33,22 @@ class MetricsRoutes(SystemRoutes):
         server's start.
         """
         accept = req.headers.get("accept", "")
-        found = await expose(self.server.metrics, self.server.config.telemetry, p.format, accept, self.clock.time())
-        return Response(status=found.status, body=found.body, content_type=found.content_type)
+        exposition = await expose(
+            self.server.metrics, self.server.config.telemetry, p.format, accept, self.clock.time()
+        )
+        return Response(status=exposition.status, body=exposition.body, content_type=exposition.content_type)
 
     @read("in-flight-req", node="this", setting="unauthenticated_in_flight_requests_access")
     async def in_flight(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the requests that this node is processing."""
-        found = {
-            each.id: {
-                "start_time": rfc3339(each.began),
-                "client_remote_address": each.client,
-                "request_path": each.path,
-                "request_method": each.method,
+        requests = {
+            request.id: {
+                "start_time": rfc3339(request.began),
+                "client_remote_address": request.client,
+                "request_path": request.path,
+                "request_method": request.method,
                 "client_id": "",
             }
-            for each in self.server.under_way()
+            for request in self.server.under_way()
         }
-        return Response(data=found, bare=True)
+        return Response(data=requests, bare=True)

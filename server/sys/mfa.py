@@ -23,9 +23,9 @@ class ValidateParams(Params):
 class MfaRoutes(SystemRoutes):
     @update("mfa/validate", auth=False, in_namespaces=True)
     async def validate_mfa(self, req: CoreRequest, p: ValidateParams) -> Response:
-        """Validate the second factors of a login, and get its token.
+        """Validate the MFA credentials of a pending login, and return its token.
 
-        After a failure, you can try again with the same request id for five minutes.
+        After a failure, you can retry with the same request ID for five minutes.
         """
         if not p.mfa_request_id:
             raise InvalidRequest("missing request ID")

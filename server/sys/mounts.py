@@ -1,4 +1,4 @@
-"""``sys/mounts`` and ``sys/auth``."""
+"""``sys/mounts`` and ``sys/auth``: enables, disables and tunes secrets engines and auth methods."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from .base import SystemRoutes
 _OWN_TYPES = frozenset(prefix + name for prefix in ("", "ns_") for name in ("system", "token", "cubbyhole", "identity"))
 PROTECTED = (*SINGLETONS, "auth/", "audit/")
 _ALIASES = {"generic": ("kv", {}), "kv-v1": ("kv", {"version": "1"}), "kv-v2": ("kv", {"version": "2"})}
-"""Mount types that stand for another type with options."""
+"""Mount types that are aliases for another type with certain options."""
 _TOKEN_TYPES = ("default-service", "default-batch", "service", "batch", "")
 _VISIBILITIES = ("", "unauth", "hidden")
 _FIXED = frozenset({
@@ -34,7 +34,7 @@ _FIXED = frozenset({
 })  # fmt: skip
 """Settings of ``sys/`` and ``cubbyhole/`` that cannot be changed."""
 _BUILTIN = "+builtin"
-"""Part of the versions of the server's own engines. In Vault, each has another, such as ``v0.26.2+builtin``."""
+"""The version suffix of built-in engines. In Vault, each has its own version, such as ``v0.26.2+builtin``."""
 _SHOWN = ("accessor", "description", "external_entropy_access", "local", "options", "plugin_version", "seal_wrap",
           "uuid")  # fmt: skip
 
@@ -72,7 +72,9 @@ class TuneParams(ConfigFields, MountPath):
 
 
 def _place(req: CoreRequest, p: MountPath) -> tuple[str, str]:
-    """The table and the point of the mount. Auth methods are at ``sys/auth/PATH`` and at ``sys/mounts/auth/PATH``."""
+    """Return the mount table and mount point that a request addresses. Auth methods are at both ``sys/auth/PATH`` and
+    ``sys/mounts/auth/PATH``.
+    """
     table = req.path.partition("/")[0]
     return table, f"{'auth/' if table == 'auth' else ''}{p.path}/"
 
@@ -87,12 +89,12 @@ class MountRoutes(SystemRoutes):
     @read("mounts/{path:some}", in_namespaces=True, node="any")
     @read("auth/{path:some}", sudo=True, in_namespaces=True, node="any")
     async def read_mount(self, req: CoreRequest, p: MountPath) -> Response:
-        """Show a mount."""
+        """Read the configuration of a mount."""
         table, point = _place(req, p)
         mount = req.tenant.router.get(point)
         if mount is None:
-            what = "auth engine" if table == "auth" else "secret engine mount"
-            raise InvalidRequest(f"No {what} at {p.path}/")
+            label = "auth engine" if table == "auth" else "secret engine mount"
+            raise InvalidRequest(f"No {label} at {p.path}/")
         return Response(data=describe(mount), flat=True)
 
     @update("mounts/{path:some}", in_namespaces=True)
@@ -143,10 +145,10 @@ class MountRoutes(SystemRoutes):
     @delete("mounts/{path:some}", in_namespaces=True)
     @delete("auth/{path:some}", sudo=True, in_namespaces=True)
     async def disable_mount(self, req: CoreRequest, p: MountPath) -> Response | None:
-        """Unmount a secrets engine or an auth method, and delete all of its data. If there is much, this continues in
+        """Disable a secrets engine or an auth method, and delete all of its data. Large amounts of data are deleted in
         the background.
 
-        With the setting keep_deleted_for, the mount can be restored for a while.
+        If keep_deleted_for is configured, the mount can be restored during that time.
         """
         path, is_auth = clean_path(p.path), _place(req, p)[0] == "auth"
         if is_auth and path == "token/":
@@ -161,7 +163,7 @@ class MountRoutes(SystemRoutes):
             return None
         # Revoke leases now, while the engine still exists. Tokens are revoked later by the purge, because the caller's
         # own token may be one of them, and this transaction depends on it. If one lease cannot be revoked, the mount
-        # stays, and the others need not be tried: each may take a minute if another system does not answer.
+        # stays, and the others need not be tried: each may take a minute if the external system does not respond.
         if has_leases(req.tenant.router.get(point)):
             await req.tenant.revocations.revoke_prefix(point.rstrip("/"), tokens=False, persist=False)
         await req.tenant.intents.recover_mount(point)
@@ -189,7 +191,7 @@ class MountRoutes(SystemRoutes):
     @read("mounts/{path:some}/tune", in_namespaces=True, node="any")
     @read("auth/{path:some}/tune", sudo=True, in_namespaces=True, node="any")
     async def read_tuning(self, req: CoreRequest, p: MountPath) -> Response:
-        """Show the settings of a mount."""
+        """Read the tunable settings of a mount."""
         _, point = _place(req, p)
         mount = req.tenant.router.get(point)
         if mount is None:
@@ -197,22 +199,23 @@ class MountRoutes(SystemRoutes):
         config, server = mount.entry.config, self.server.config
         default = config.default_lease_ttl or int(server.default_lease_ttl)
         maximum = config.max_lease_ttl or int(server.max_lease_ttl)
-        shown = config.wire()
-        lockout = shown.pop("user_lockout_config", {})
-        shown |= {"default_lease_ttl": default, "max_lease_ttl": maximum, "description": mount.entry.description}
+        data = config.wire()
+        lockout = data.pop("user_lockout_config", {})
+        data |= {"default_lease_ttl": default, "max_lease_ttl": maximum, "description": mount.entry.description}
         if mount.entry.options:
-            shown["options"] = mount.entry.options
+            data["options"] = mount.entry.options
         if mount.entry.registered:
-            shown["plugin_version"] = mount.entry.plugin_version
-        return Response(data=shown | lockout, flat=True)
+            data["plugin_version"] = mount.entry.plugin_version
+        return Response(data=data | lockout, flat=True)
 
     @update("mounts/{path:some}/tune", in_namespaces=True)
     @update("auth/{path:some}/tune", sudo=True, in_namespaces=True)
     async def tune(self, req: CoreRequest, p: TuneParams) -> Response | None:
-        """Change the given settings of a mount."""
+        """Update the given settings of a mount."""
         table, point = _place(req, p)
-        # Terraform changes the description of auth/gcp at auth/gcp/config. Vault accepts any path inside a mount, but
-        # then those who may only tune the mounts below team/ could also tune team/ itself.
+        # Terraform changes the description of auth/gcp through auth/gcp/config, so that path is accepted. Vault accepts
+        # any path inside a mount, but then a caller who may only tune the mounts under team/ could also tune team/
+        # itself.
         method = point.removesuffix("config/")
         router = req.tenant.router
         if table == "mounts" and method.startswith("auth/") and router.get(point) is None and router.get(method):
@@ -235,6 +238,10 @@ class MountRoutes(SystemRoutes):
         return Response(warnings=warnings) if warnings else None
 
     def _configured(self, entry: MountEntry, p: ConfigFields, *, tuning: bool) -> MountEntry:
+        """Return ``entry`` with the requested settings applied. Raises InvalidRequest if they are invalid.
+
+        ``tuning`` is true for an existing mount and false for a new one, for which Vault's TTL checks differ.
+        """
         changes: dict[str, Any] = {}
         for name in p.given & specs_of(MountConfig).keys():
             value = getattr(p, name)
@@ -268,31 +275,33 @@ class MountRoutes(SystemRoutes):
 
 
 def describe(mount: Mount) -> dict[str, Any]:
-    """A mount in the format of ``sys/mounts``."""
+    """Describe a mount in the format of ``sys/mounts``."""
     entry = mount.entry
-    shown = {name: getattr(entry, name) for name in _SHOWN} | {
+    data = {name: getattr(entry, name) for name in _SHOWN} | {
         "type": entry.shown_type,
         "config": entry.config.wire(),
         "running_plugin_version": mount.version,
         "running_sha256": mount.sha256,
     }
     if entry.type not in _OWN_TYPES and not entry.registered:
-        shown["deprecation_status"] = "supported"
-    return shown
+        data["deprecation_status"] = "supported"
+    return data
 
 
 def ways_to_enable(entry: MountEntry) -> list[dict[str, Any]]:
-    """The bodies of requests that enable a mount with the settings of ``entry``. There are several if its type also has
-    a name for these options, such as kv-v2."""
-    usual = _new_config(entry.table).wire()
-    config = {name: value for name, value in entry.config.wire().items() if value != usual.get(name)}
+    """Return the request bodies that would enable a mount with the settings of ``entry``.
+
+    There are several if the type and options also have an alias, such as kv-v2.
+    """
+    defaults = _new_config(entry.table).wire()
+    config = {name: value for name, value in entry.config.wire().items() if value != defaults.get(name)}
     names = ("description", "external_entropy_access", "local", "plugin_version", "seal_wrap")
-    shown = {name: value for name in names if (value := getattr(entry, name))} | ({"config": config} if config else {})
+    fields = {name: value for name in names if (value := getattr(entry, name))} | ({"config": config} if config else {})
     options = dict(entry.options or {})
-    ways = [{"type": entry.type, **shown} | ({"options": options} if options else {})]
+    bodies = [{"type": entry.type, **fields} | ({"options": options} if options else {})]
     if not entry.registered:
-        ways += [{"type": alias, **shown} for alias, meant in _ALIASES.items() if meant == (entry.type, options)]
-    return ways
+        bodies += [{"type": alias, **fields} for alias, target in _ALIASES.items() if target == (entry.type, options)]
+    return bodies
 
 
 def _new_config(table: str) -> MountConfig:
@@ -300,7 +309,9 @@ def _new_config(table: str) -> MountConfig:
 
 
 def _tunable(req: CoreRequest, p: TuneParams, point: str) -> Mount:
-    """The mount at ``point``. Raises InvalidRequest if there is none, or if it does not have the given settings."""
+    """Return the mount at ``point``. Raises InvalidRequest if there is none, or if a requested setting cannot be tuned
+    on it.
+    """
     if "token_type" in p.given:
         if not point.startswith("auth/"):
             raise InvalidRequest("'token_type' can only be modified on auth mounts")
@@ -320,81 +331,95 @@ def _tunable(req: CoreRequest, p: TuneParams, point: str) -> Mount:
 
 
 def _check_version(entry: MountEntry, options: Mapping[str, str]) -> list[str]:
-    """Check whether a mount can change to the version in ``options``. Returns warnings, and raises InvalidRequest."""
-    wanted = options.get("version")
+    """Validate a change of a KV mount's version, and return warnings. Raises InvalidRequest for a downgrade or an
+    unknown version.
+    """
+    requested = options.get("version")
     current = (entry.options or {}).get("version") or "1"
-    if entry.type != "kv" or entry.registered or wanted in (None, current):
+    if entry.type != "kv" or entry.registered or requested in (None, current):
         return []
-    if wanted == "1":
+    if requested == "1":
         raise InvalidRequest(f"cannot downgrade mount from version {current}")
-    if wanted != "2":
-        raise InvalidRequest(f"invalid version provided: {str(wanted)[:64]}")
+    if requested != "2":
+        raise InvalidRequest(f"invalid version provided: {str(requested)[:64]}")
     return [
-        f"Upgrading mount from version {current} to version {wanted}. This mount will be unavailable for a brief "
+        f"Upgrading mount from version {current} to version {requested}. This mount will be unavailable for a brief "
         "period and will resume service shortly."
     ]
 
 
 def _lockout(raw: Mapping[str, Any]) -> dict[str, Any]:
-    raw = {name: value for name, value in raw.items() if value not in ("", None)}  # these are not to be changed
-    raw = {key.removeprefix("user_"): value for key, value in raw.items()}  # as they are shown
+    """Parse a ``user_lockout_config`` parameter, omitting empty values. Raises InvalidRequest if it is invalid."""
+    # Empty values leave a setting unchanged.
+    raw = {name: value for name, value in raw.items() if value not in ("", None)}
+    # Responses have this prefix on the names, and clients may send them back.
+    raw = {key.removeprefix("user_"): value for key, value in raw.items()}
     durations = {"lockout_duration", "lockout_counter_reset_duration"}
-    known = {"lockout_threshold", "lockout_disable"} | durations
-    if unknown := sorted(raw.keys() - known):
-        raise InvalidRequest(f"unknown user_lockout_config setting {unknown[0][:64]!r}; known: {sorted(known)}")
+    allowed = {"lockout_threshold", "lockout_disable"} | durations
+    if unknown := sorted(raw.keys() - allowed):
+        raise InvalidRequest(f"unknown user_lockout_config setting {unknown[0][:64]!r}; known: {sorted(allowed)}")
     try:
-        given: dict[str, Any] = {name: int(parse_duration(raw[name])) for name in durations & raw.keys()}
+        settings: dict[str, Any] = {name: int(parse_duration(raw[name])) for name in durations & raw.keys()}
         if "lockout_threshold" in raw:
-            given["lockout_threshold"] = INT.parse(raw["lockout_threshold"])
+            settings["lockout_threshold"] = INT.parse(raw["lockout_threshold"])
         if "lockout_disable" in raw:
-            given["lockout_disable"] = parse_bool(raw["lockout_disable"])
-        if min(given.values(), default=0) < 0:
+            settings["lockout_disable"] = parse_bool(raw["lockout_disable"])
+        if min(settings.values(), default=0) < 0:
             raise ValueError("a setting is negative")
     except (TypeError, ValueError) as error:
         raise InvalidRequest(f"invalid user_lockout_config: {error}") from None
-    return given
+    return settings
 
 
 def _if_builtin(version: str) -> str:
-    """Return ``version`` if it is one of a built-in engine. A mount must not report a version that it does not run."""
+    """Return ``version`` if it is a built-in engine's version, and "" otherwise. A mount must not report a version that
+    it does not run.
+    """
     return version if _BUILTIN in version else ""
 
 
 def _has_version(mount: Mount, version: str) -> bool:
-    """Whether a mount with one of the server's own engines has this version, or if it is empty, any."""
+    """Return whether a mount with a built-in engine satisfies ``version``. An empty version and any built-in version
+    match.
+    """
     return version in ("", mount.version) or _BUILTIN in version
 
 
 async def _version_for_new(view: ReadView, kind: Kind, name: str, version: str) -> str | None:
-    """The version for a new mount. None if no program is registered with this name, or if ``version`` is that of the
-    server's own engine. Raises InvalidRequest."""
-    listed = await catalog.find(view, kind, name)
-    if listed is None or _BUILTIN in version:
+    """Return the external plugin version for a new mount, or None if the mount uses a built-in engine.
+
+    That is the case if no plugin is registered under ``name``, or if ``version`` is a built-in version. Raises
+    InvalidRequest if the version cannot be used.
+    """
+    plugin = await catalog.find(view, kind, name)
+    if plugin is None or _BUILTIN in version:
         return None
-    if (kind, name) == ("secret", "kv"):  # as in Vault, because clients expect much of it
+    if (kind, name) == ("secret", "kv"):  # as in Vault, because clients rely on the built-in engine's behaviour
         if version:
             raise InvalidRequest("cannot select non-builtin version of secrets plugin kv")
         return None
-    return listed.choose(normalized(version))
+    return plugin.choose(normalized(version))
 
 
 async def _version_for_tuned(view: ReadView, mount: Mount, version: str) -> str:
-    """The version that a mount uses from its next start. Raises InvalidRequest."""
+    """Validate a tuned ``plugin_version``, and return the version that the mount uses from its next start. Raises
+    InvalidRequest if it cannot be used.
+    """
     entry = mount.entry
     if not entry.registered and _has_version(mount, version):
         return version
     kind: Kind = "auth" if entry.table == "auth" else "secret"
-    listed = await catalog.find(view, kind, entry.type)
-    if listed is None:
+    plugin = await catalog.find(view, kind, entry.type)
+    if plugin is None:
         raise catalog.not_found(entry.type, version[:64])
     if not version:
         raise InvalidRequest('version "" is not a valid semantic version')
-    if listed.pinned is not None:
+    if plugin.pinned is not None:
         raise InvalidRequest(
-            f'plugin_version cannot be set for {kind} plugin "{entry.type}" as a pinned version {listed.pinned} is in '
+            f'plugin_version cannot be set for {kind} plugin "{entry.type}" as a pinned version {plugin.pinned} is in '
             "effect."
         )
-    listed.registration(version := normalized(version))
+    plugin.registration(version := normalized(version))
     if not entry.registered:
         raise InvalidRequest(
             f"the program cannot read the data of {mount.point}, which the server's own engine has written: enable "

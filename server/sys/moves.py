@@ -1,7 +1,7 @@
-"""``sys/move`` and ``sys/copy``: secrets and folders get another name, with their history.
+"""``sys/move`` and ``sys/copy``: move or copy secrets and folders, including their version history.
 
-For each secret, the server makes the requests with which the caller could do the same: they read it, and write it at
-its new place. So both need the same permissions, and leave the same traces in the audit log.
+For each secret, the server makes the subrequests that the caller would make by hand: it reads the secret and writes it
+to the new path. Both ways therefore need the same permissions and produce the same audit entries.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from .base import CommonDependencies, SystemRoutes
 if TYPE_CHECKING:
     from ..http.body_budget import BodyBudgets
 
-_MOST, _MOST_BYTES = 10_000, 32 << 20  # secrets, and bytes of their data, in one step
-_NAMED = 5  # secrets in warnings
+_MOST, _MOST_BYTES = 10_000, 32 << 20  # limits per request; the bytes are those of the secrets' data
+_NAMED = 5  # further warnings are only counted
 
 
 class MoveParams(Params):
@@ -36,7 +36,7 @@ class MoveParams(Params):
 
 
 class _Place(NamedTuple):
-    """A secret or folder of a mount. ``point``: the path of the mount."""
+    """A secret or folder in a KV mount. ``point`` is the mount path, and ``name`` is relative to it."""
 
     engine: SecretKeeper
     storage: View
@@ -46,6 +46,7 @@ class _Place(NamedTuple):
     mount: Mount
 
     def inside(self, name: str) -> _Place:
+        """Return the location whose name is this one's with ``name`` appended."""
         return self._replace(name=self.name + name)
 
     @property
@@ -68,8 +69,8 @@ class MoveRoutes(SystemRoutes):
     async def move_secrets(self, req: CoreRequest, p: MoveParams) -> Response:
         """Move a secret, or a folder of secrets, with all versions and metadata.
 
-        This needs the capability read for the data of each secret, create for its new path, delete for its metadata,
-        and list for the folder. Grants move with their secret or folder. A warning says who loses access.
+        This requires the read capability on the data of each secret, create on its new path, delete on its metadata,
+        and list on the folder. Grants move with their secret or folder. A warning reports who loses access.
         """
         return await self._transfer(req, p, remove=True)
 
@@ -77,12 +78,13 @@ class MoveRoutes(SystemRoutes):
     async def copy_secrets(self, req: CoreRequest, p: MoveParams) -> Response:
         """Copy a secret, or a folder of secrets, with all versions and metadata that the caller can read.
 
-        This needs the capability read for the data of each secret, create for the path of its copy, and list for the
+        This requires the read capability on the data of each secret, create on the path of its copy, and list on the
         folder.
         """
         return await self._transfer(req, p, remove=False)
 
     async def _transfer(self, req: CoreRequest, p: MoveParams, *, remove: bool) -> Response:
+        """Copy the requested secret or folder. With ``remove``, also delete the source and move its grants."""
         source, target = self._place(req, "from", p.from_), self._place(req, "to", p.to)
         if source.engine.family != target.engine.family:
             raise InvalidRequest(f"{source.point} and {target.point} have engines that cannot exchange secrets")
@@ -102,7 +104,7 @@ class MoveRoutes(SystemRoutes):
         return response
 
     async def _all(self, transfer: _Transfer, source: _Place, target: _Place, *, remove: bool) -> tuple[_Place, _Place]:
-        """Transfer a secret or folder, and return its old and its new place."""
+        """Transfer a secret or, if there is none of that name, a folder. Returns the resolved source and target."""
         denied: PermissionDenied | None = None
         if not source.is_folder:
             new = target.inside(source.name.rpartition("/")[2]) if target.is_folder else target
@@ -112,7 +114,7 @@ class MoveRoutes(SystemRoutes):
             except NotFound:
                 pass
             except PermissionDenied as error:
-                denied = error  # but there may be a folder of this name
+                denied = error  # The caller may still have access to a folder of this name.
                 if not source.caller.may("list", source.engine.metadata_path(source.name)):
                     raise
             source = source.inside("/")
@@ -122,24 +124,28 @@ class MoveRoutes(SystemRoutes):
             raise denied or InvalidRequest(f"there is no secret or folder at {source.path.rstrip('/')}")
         if remove and target.path.startswith(source.path):
             raise InvalidRequest(f"{source.path} cannot be moved into itself")
-        slices = Slices()
+        yielder = Slices()
         for name in names:
-            await slices.next()
+            await yielder.next()
             await transfer.one(source.inside(name), target.inside(name))
         return source, target
 
     def _place(self, req: CoreRequest, parameter: str, path: str) -> _Place:
-        """Raises InvalidRequest, and PermissionDenied for a caller who must not know whether there is a mount."""
+        """Resolve the ``from`` or ``to`` parameter to a location in a KV mount.
+
+        Raises InvalidRequest for an unsuitable path, and PermissionDenied for a caller who must not learn whether the
+        mount exists.
+        """
         path = path.strip().lstrip("/")
         if not path:
             raise InvalidRequest(f"{parameter} must be the path of a secret with its mount, such as secret/app")
-        found = req.tenant.router.match(path if path.count("/") else f"{path}/")
-        shown = found[0].point if found else path
-        if not req.permissions.grants_under(req.tenant.below(req.caller, shown)):
+        match = req.tenant.router.match(path if path.count("/") else f"{path}/")
+        checked_path = match[0].point if match else path
+        if not req.permissions.grants_under(req.tenant.below(req.caller, checked_path)):
             raise PermissionDenied(f"permission denied: your policies have no rule for {path}")
-        if found is None:
+        if match is None:
             raise InvalidRequest(f"{parameter} must be the path of a secret with its mount, such as secret/app")
-        mount, name = found
+        mount, name = match
         if not isinstance(mount.engine, SecretKeeper):
             raise InvalidRequest(f"{mount.point} is a mount of type {mount.entry.type}, whose data cannot be moved")
         if parameter == "to" and name and not all(name.removesuffix("/").split("/")):
@@ -149,8 +155,9 @@ class MoveRoutes(SystemRoutes):
 
 
 class _Transfer:
-    """Moves or copies secrets, and counts them. Their data takes as much of the memory for request bodies as if
-    ``owner`` had sent it."""
+    """One move or copy operation. The secrets' data counts against the memory budget for request bodies, as if
+    ``owner`` had sent it.
+    """
 
     def __init__(self, budget: BodyBudget, owner: str, *, remove: bool) -> None:
         self._budget = budget
@@ -162,67 +169,77 @@ class _Transfer:
         self._warnings = list[str]()
 
     async def one(self, old: _Place, new: _Place) -> None:
-        """Raises NotFound if there is no such secret, PermissionDenied, InvalidRequest and Busy."""
-        kept = await old.engine.give(old.storage, old.name, old.caller)
-        if problem := path_problem("create", new.path):  # the subrequest would not say which secret of a folder it is
+        """Copy or move a single secret.
+
+        Raises NotFound if it does not exist, PermissionDenied if the caller lacks access or a move would lose data,
+        InvalidRequest if the new name is invalid or the size limit is exceeded, and Busy if no memory is available.
+        """
+        secret = await old.engine.give(old.storage, old.name, old.caller)
+        # Checked here, because the subrequest's error would not name the secret.
+        if problem := path_problem("create", new.path):
             raise InvalidRequest(f"{new.path[:256]!a} is not a valid name for a secret: {problem}")
-        self._size += kept.size
+        self._size += secret.size
         if self._size > _MOST_BYTES:
             raise _too_much()
-        if self._size > AT_ONCE:  # wait for memory for what was read until now
+        if self._size > AT_ONCE:  # Wait until the budget has room for everything that was read so far.
             if self._memory is None:
                 self._memory = await self._budget.share(self._owner, self._size, lambda error: None)
             await self._memory.hold(self._size)
-        left_out = ", ".join((*kept.left_out, *await new.engine.receive(new.name, kept, new.caller)))
-        if left_out and self._remove:
-            raise PermissionDenied(
-                f"permission denied: {old.path} would lose what you cannot read or write: {left_out}"
-            )
-        if left_out:
-            self._warnings.append(f"{new.path} lacks what you cannot read or write: {left_out}")
+        omitted = ", ".join((*secret.left_out, *await new.engine.receive(new.name, secret, new.caller)))
+        if omitted and self._remove:
+            raise PermissionDenied(f"permission denied: {old.path} would lose what you cannot read or write: {omitted}")
+        if omitted:
+            self._warnings.append(f"{new.path} lacks what you cannot read or write: {omitted}")
         if self._remove:
             await old.engine.give_away(old.name, old.caller)
         self.new_names[old.name] = new.name
 
     def end(self) -> None:
+        """Release the memory that was reserved from the budget."""
         if self._memory is not None:
             self._memory.end()
 
     def response(self) -> Response:
-        more = len(self._warnings) - _NAMED
-        warnings = self._warnings[:_NAMED] + ([f"The same is true for {more} more secrets."] if more > 0 else [])
+        extra_count = len(self._warnings) - _NAMED
+        warnings = self._warnings[:_NAMED] + (
+            [f"The same is true for {extra_count} more secrets."] if extra_count > 0 else []
+        )
         return Response(data={"secrets": len(self.new_names)}, warnings=warnings)
 
 
 async def _names(source: _Place) -> list[str]:
-    """The names of all secrets in a folder, at any depth, as far as the caller can list them. Raises InvalidRequest and
-    PermissionDenied."""
-    found, folders = list[str](), [""]
+    """Return the relative names of all secrets in a folder and its subfolders that the caller can list.
+
+    Raises InvalidRequest if there are too many, and PermissionDenied if a folder cannot be listed.
+    """
+    names, folders = list[str](), [""]
     while folders:
         folder = folders.pop()
         for name in await _listed(source.inside(folder)):
-            (folders if name.endswith("/") else found).append(folder + name)
-        if len(found) > _MOST:
+            (folders if name.endswith("/") else names).append(folder + name)
+        if len(names) > _MOST:
             raise _too_much()
-    return found
+    return names
 
 
 async def _listed(folder: _Place) -> list[str]:
-    """What the caller sees in a folder. A policy can limit how much one answer has."""
-    found, path = list[str](), folder.engine.metadata_path(folder.name)
+    """Return the keys that the caller can list in a folder. Pages through the list, because a policy can limit the size
+    of a response.
+    """
+    names, path = list[str](), folder.engine.metadata_path(folder.name)
     after: dict[str, str] = {}
     while True:
         try:
-            answer = await folder.caller.ask("list", path, after)
+            response = await folder.caller.ask("list", path, after)
         except NotFound:
-            return found
-        keys = answer.data["keys"]
-        if not keys or (found and keys[-1] <= found[-1]):  # version 1 of kv always lists the whole folder
-            return found
-        found += keys
-        if not await folder.engine.children(folder.storage, folder.name, found[-1], 1):
-            return found
-        after = {"after": found[-1]}
+            return names
+        keys = response.data["keys"]
+        if not keys or (names and keys[-1] <= names[-1]):  # version 1 of kv always lists the whole folder
+            return names
+        names += keys
+        if not await folder.engine.children(folder.storage, folder.name, names[-1], 1):
+            return names
+        after = {"after": names[-1]}
 
 
 def _too_much() -> InvalidRequest:

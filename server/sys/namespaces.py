@@ -18,7 +18,7 @@ from ..tokens.tokens import random_id
 from .base import SystemRoutes, measured
 
 _RESERVED = frozenset({"root", "sys", "audit", "auth", "cubbyhole", "identity"})
-_LONGEST_NAME, _LONGEST_PATH = 128, 1024  # characters
+_LONGEST_NAME, _LONGEST_PATH = 128, 1024
 _MOST_METADATA, _LONGEST_METADATA_KEY, _LONGEST_METADATA = 64, 128, 512
 
 
@@ -45,16 +45,16 @@ class UnlockParams(LockParams):
 
 
 class NamespaceRoutes(SystemRoutes):
-    """Namespaces below that of the request."""
+    """Manages the namespaces under the request's namespace."""
 
     @scan("namespaces", in_namespaces=True, node="any")
     @list_("namespaces", in_namespaces=True, node="any")
     @measured("namespace.list_namespaces")
     async def list_namespaces(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the direct children of this namespace. A scan lists all namespaces below it, at any depth."""
-        here = req.tenant.namespace
-        found = req.tenant.namespaces.below(here, deep=req.op == "scan")
-        info = existing({each.path.removeprefix(here.path): _described(each) for each in found})
+        """List the direct children of this namespace. A scan lists all its descendants."""
+        current = req.tenant.namespace
+        children = req.tenant.namespaces.below(current, deep=req.op == "scan")
+        info = existing({child.path.removeprefix(current.path): _described(child) for child in children})
         return {"keys": list(info), "key_info": info}
 
     @read("namespaces/{path:some}", in_namespaces=True, node="any")
@@ -70,36 +70,36 @@ class NamespaceRoutes(SystemRoutes):
         if p.seal or p.pgp_keys:
             raise InvalidRequest("separate seals for namespaces are not supported")
         metadata = _metadata(p.custom_metadata)
-        namespaces, found = req.tenant.namespaces, _child(req, p.path)
-        if found is None:
+        namespaces, child = req.tenant.namespaces, _child(req, p.path)
+        if child is None:
             name = _new_name(req, p.path)
             return _described(await namespaces.create(req.root, req.tenant, name, metadata, str(uuid.uuid4())))
-        return _described(await namespaces.change(req.root, found, custom_metadata=metadata))
+        return _described(await namespaces.change(req.root, child, custom_metadata=metadata))
 
     @patch("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.modify_namespace")
     async def patch_namespace(self, req: CoreRequest, p: NamespaceParams) -> dict[str, Any]:
         """Change the custom metadata of a namespace with a JSON merge patch (RFC 7396)."""
-        namespaces, found = req.tenant.namespaces, _child(req, p.path)
+        namespaces, child = req.tenant.namespaces, _child(req, p.path)
         if p.seal or p.pgp_keys:
             raise InvalidRequest("separate seals for namespaces are not supported")
-        if found is None:
+        if child is None:
             raise InvalidRequest("namespace not found")
         changes = p.custom_metadata
         if not all(value is None or isinstance(value, str) for value in changes.values()):
             raise InvalidRequest("metadata patch can only have string or null values")
-        merged = {**(await namespaces.stored(req.root, found)).custom_metadata, **changes}
+        merged = {**(await namespaces.stored(req.root, child)).custom_metadata, **changes}
         metadata = _metadata({name: value for name, value in merged.items() if value is not None})
-        return _described(await namespaces.change(req.root, found, custom_metadata=metadata))
+        return _described(await namespaces.change(req.root, child, custom_metadata=metadata))
 
     @delete("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.delete_namespace")
     async def delete_namespace(self, req: CoreRequest, p: NamespacePath) -> Response:
         """Delete a namespace and everything in it, in the background."""
-        found = _child(req, p.path)
-        if found is None:
+        child = _child(req, p.path)
+        if child is None:
             return Response(warnings=["requested namespace does not exist"])
-        await req.tenant.namespaces.delete(req.root, found)
+        await req.tenant.namespaces.delete(req.root, child)
         return Response(data={"status": "in-progress"})
 
     # Locks
@@ -107,7 +107,7 @@ class NamespaceRoutes(SystemRoutes):
     @update("namespaces/api-lock/lock[/{path:some}]", in_namespaces=True)
     @measured("namespace.lock_namespace")
     async def lock(self, req: CoreRequest, p: LockParams) -> dict[str, Any]:
-        """Lock a namespace and those below it. They refuse requests until it is unlocked."""
+        """Lock a namespace and its descendants. They reject requests until the namespace is unlocked."""
         namespaces, target = req.tenant.namespaces, _to_lock(req, p.path)
         if target.unlock_key:
             raise InvalidRequest(f'cannot lock namespace "{target.path}": is already locked')
@@ -118,13 +118,13 @@ class NamespaceRoutes(SystemRoutes):
     @update("namespaces/api-lock/unlock[/{path:some}]", in_namespaces=True)
     @measured("namespace.unlock_namespace")
     async def unlock(self, req: CoreRequest, p: UnlockParams) -> Response | None:
-        """Unlock a namespace, with the key from locking it or with sudo."""
+        """Unlock a namespace, with the key that was returned when it was locked, or with the sudo capability."""
         namespaces, target = req.tenant.namespaces, _to_lock(req, p.path)
         if not target.unlock_key:
             raise InvalidRequest(f'namespace "{target.path}" is not locked')
-        above = namespaces.lock_above(target)
-        if above is not None and above.path != target.path:
-            raise InvalidRequest(f'cannot unlock "{target.path}" with namespace "{above.path}" being locked')
+        locked_ancestor = namespaces.lock_above(target)
+        if locked_ancestor is not None and locked_ancestor.path != target.path:
+            raise InvalidRequest(f'cannot unlock "{target.path}" with namespace "{locked_ancestor.path}" being locked')
         if not p.unlock_key and not uses_sudo(req):
             raise InvalidRequest("provided empty key")
         if p.unlock_key and not hmac.compare_digest(hash_unlock_key(p.unlock_key), target.unlock_key):
@@ -134,7 +134,9 @@ class NamespaceRoutes(SystemRoutes):
 
 
 def _child(req: CoreRequest, name: str) -> Namespace | None:
-    """The child of the request's namespace with this name. Raises InvalidRequest if the name is not allowed."""
+    """Return the child namespace with this name, or None. Raises InvalidRequest if the name is reserved or contains a
+    slash.
+    """
     if "/" in name:
         raise InvalidRequest("namespace name cannot contain /")
     if name in _RESERVED:
@@ -143,13 +145,14 @@ def _child(req: CoreRequest, name: str) -> Namespace | None:
 
 
 def _new_name(req: CoreRequest, name: str) -> str:
-    shown = name[:_LONGEST_NAME]
+    """Return ``name`` if it is valid for a new child namespace, or raise InvalidRequest."""
+    truncated = name[:_LONGEST_NAME]
     if any(character.isspace() for character in name):
-        raise InvalidRequest(f'"{shown}" contains space characters that cannot be used in a namespace name')
+        raise InvalidRequest(f'"{truncated}" contains space characters that cannot be used in a namespace name')
     for wildcard in "+*":
         if wildcard in name:
             raise InvalidRequest(
-                f"\"{shown}\" contains wildcard characters that cannot be used in a namespace name: '{wildcard}'"
+                f"\"{truncated}\" contains wildcard characters that cannot be used in a namespace name: '{wildcard}'"
             )
     if not name or len(name) > _LONGEST_NAME or len(req.tenant.namespace.path) + len(name) >= _LONGEST_PATH:
         raise InvalidRequest(
@@ -159,6 +162,9 @@ def _new_name(req: CoreRequest, name: str) -> str:
 
 
 def _metadata(raw: Mapping[str, Any]) -> dict[str, str]:
+    """Return a copy of a namespace's custom metadata. Raises InvalidRequest if a value is not a string or a limit is
+    exceeded.
+    """
     if not all(isinstance(value, str) for value in raw.values()):
         raise InvalidRequest("custom_metadata values must be strings")
     if len(raw) > _MOST_METADATA:
@@ -173,7 +179,9 @@ def _metadata(raw: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _to_lock(req: CoreRequest, path: str) -> Namespace:
-    """The namespace to lock or unlock: that of the request, or one below it at any depth."""
+    """Return the namespace to lock or unlock: the request's, or the descendant at ``path``. Raises InvalidRequest if it
+    is the root or does not exist.
+    """
     target = req.tenant.namespaces.at(f"{req.tenant.namespace.path}{path}/" if path else req.tenant.namespace.path)
     if target is None or target.tainted:
         raise InvalidRequest("requested namespace does not exist")
@@ -183,5 +191,5 @@ def _to_lock(req: CoreRequest, path: str) -> Namespace:
 
 
 def _described(namespace: Namespace) -> dict[str, Any]:
-    shown = {name: getattr(namespace, name) for name in ("custom_metadata", "id", "path", "tainted", "uuid")}
-    return shown | {"locked": bool(namespace.unlock_key)}
+    data = {name: getattr(namespace, name) for name in ("custom_metadata", "id", "path", "tainted", "uuid")}
+    return data | {"locked": bool(namespace.unlock_key)}

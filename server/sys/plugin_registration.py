@@ -1,4 +1,4 @@
-"""What describes a program in the plugin catalog, and what the program says about itself."""
+"""Validates the registration of an external plugin, and probes the binary for its type and version."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ..namespaces.registered_plugins import RegisteredPlugins
 
 
 class RegisterParams(Params):
-    """What describes a program made for Vault."""
+    """The parameters that register an external Vault plugin."""
 
     name: Annotated[str, Field("Name of the plugin.")]
     type: Annotated[str, Field("Type of plugin: auth, database or secret.")] = ""
@@ -34,11 +34,16 @@ class RegisterParams(Params):
     download: Annotated[bool, Field("Whether the server downloads the plugin.")] = False
 
 
-_TRIED: tuple[Kind, ...] = ("secret", "database")  # auth methods start like secrets engines
+# Auth plugins are started in the same way as secrets plugins, so they need no probe of their own.
+_TRIED: tuple[Kind, ...] = ("secret", "database")
 
 
 def checked(p: RegisterParams) -> tuple[Kind | None, str, catalog.Registered]:
-    """The type and the version that a client names, and the rest of what it registers. Raises InvalidRequest."""
+    """Validate a registration request, and return the plugin type (None if unspecified), the version and the catalog
+    entry.
+
+    Raises InvalidRequest if the request is invalid.
+    """
     if p.oci_image or p.runtime or p.oci or p.download:
         raise InvalidRequest("plugins do not run in containers here, and are not downloaded: put the program into the "
                              "plugin directory, and register it with command and sha256")  # fmt: skip
@@ -66,31 +71,33 @@ def checked(p: RegisterParams) -> tuple[Kind | None, str, catalog.Registered]:
 async def recognized(
     registered: RegisteredPlugins, name: str, kind: Kind | None, version: str, registration: catalog.Registered
 ) -> tuple[Kind, str, list[str]]:
-    """Start the program to ask for what the client has not said. One that does not start can be registered too, if its
-    type is known. Returns the type, the version, and warnings.
+    """Start a plugin binary to detect the type and version that the client omitted. Returns the type, the version and
+    warnings.
 
-    Raises InvalidRequest if the program is missing, or has another version.
+    A plugin that fails to start can still be registered if its type was given. Raises InvalidRequest if the binary is
+    missing, if it reports a different version, or if its type cannot be determined.
     """
-    problem = CaveauError()
-    for tried in (kind,) if kind else _TRIED:
-        listed = catalog.Listed(tried, name, {version: registration})
-        program = await asyncio.to_thread(registered.directory.program, listed, version)
+    last_error = CaveauError()
+    for candidate in (kind,) if kind else _TRIED:
+        plugin = catalog.Listed(candidate, name, {version: registration})
+        binary = await asyncio.to_thread(registered.directory.program, plugin, version)
         await asyncio.to_thread(lambda: registered.programs)
         from ...plugins.probe import probe
 
         try:
-            found = await probe(program)
+            info = await probe(binary)
         except CaveauError as error:
-            problem = error
+            last_error = error
             continue
-        own = normalized(found.version)
-        if version and own and own != version:
+        reported = normalized(info.version)
+        if version and reported and reported != version:
             raise InvalidRequest(
-                f"plugin version mismatch: {name} reported version ({own}) did not match requested version ({version})"
+                f"plugin version mismatch: {name} reported version ({reported}) did not match requested version "
+                f"({version})"
             )
-        wrong = kind is not None and found.kind not in (kind, None)
-        warnings = [f"the program is of the type {found.kind}, not {kind}"] if wrong else []
-        return kind or found.kind or tried, version or own, warnings
+        type_mismatch = kind is not None and info.kind not in (kind, None)
+        warnings = [f"the program is of the type {info.kind}, not {kind}"] if type_mismatch else []
+        return kind or info.kind or candidate, version or reported, warnings
     if kind is None:
-        raise InvalidRequest(f"the type of the plugin is not known: register it at TYPE/{name[:64]} ({problem})")
-    return kind, version, [f"the plugin is registered, but does not work yet: {problem}"]
+        raise InvalidRequest(f"the type of the plugin is not known: register it at TYPE/{name[:64]} ({last_error})")
+    return kind, version, [f"the plugin is registered, but does not work yet: {last_error}"]

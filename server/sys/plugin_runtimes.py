@@ -1,6 +1,7 @@
-"""``sys/plugins/runtimes``: how Vault runs plugins in containers.
+"""``sys/plugins/runtimes``: Vault's container runtimes for plugins.
 
-Caveau runs them as processes of its own user. So there is nothing to list, and what would have no effect is refused.
+Caveau runs plugins as ordinary processes under its own user. There is therefore nothing to list, and requests that
+would have no effect are rejected.
 """
 
 from __future__ import annotations
@@ -43,13 +44,15 @@ class PluginRuntimeRoutes(SystemRoutes):
 
     @read("plugins/runtimes/catalog/{type}/{name}", sudo=True, node="any")
     async def read_runtime(self, req: CoreRequest, p: RuntimeName) -> None:
-        """Show a container runtime."""
+        """Read a container runtime."""
         _check_runtime(p)
         raise NotFound("")
 
     @update("plugins/runtimes/catalog/{type}/{name}", sudo=True, writes=False)
     async def register_runtime(self, req: CoreRequest, p: RuntimeParams) -> None:
-        """Always refused, because this server does not run plugins in containers."""
+        """Register a container runtime. This is always rejected, because this server does not run plugins in
+        containers.
+        """
         _check_runtime(p)
         raise InvalidRequest("a runtime would have no effect: plugins do not run in containers here")
 

@@ -54,20 +54,22 @@ class ReloadTypeParams(Params):
 
 
 _TABLES = {"auth": ("auth",), "secret": ("mounts",), "unknown": ("auth", "mounts")}
-"""The tables with the mounts of plugins, by their type."""
+"""The mount tables to search for each plugin type."""
 
 
 async def _available(kind: str) -> dict[str, EntryPoint]:
-    """The plugins that are Python packages, by name."""
-    found = await asyncio.to_thread(plugins.installed, kind)  # the first call reads files
-    return {name: point for name, point in sorted(found.items()) if name not in _INTERNAL}
+    """Return the entry points of the built-in and installed Python plugins of one type, by name."""
+    installed = await asyncio.to_thread(plugins.installed, kind)  # the first call reads files
+    return {name: point for name, point in sorted(installed.items()) if name not in _INTERNAL}
 
 
 def kind_of(text: str) -> Kind | None:
+    """Return ``text`` as a plugin type, or None if it is not one."""
     return next((kind for kind in catalog.KINDS if kind == text), None)
 
 
 def _kind(p: PluginName) -> Kind:
+    """Return the plugin type in the request path. Raises UnsupportedPath if it is not valid."""
     if (kind := kind_of(p.type)) is None:
         raise unsupported_path()
     return kind
@@ -78,6 +80,7 @@ def _pin(listed: catalog.Listed) -> dict[str, Any]:
 
 
 def _detail(kind: str, name: str, point: EntryPoint) -> dict[str, Any]:
+    """Describe a Python plugin for the catalog listing."""
     builtin = plugins.is_builtin(point)
     return {
         "builtin": builtin,
@@ -89,6 +92,7 @@ def _detail(kind: str, name: str, point: EntryPoint) -> dict[str, Any]:
 
 
 def _registered(listed: catalog.Listed, version: str) -> dict[str, Any]:
+    """Describe one version of an external plugin for the catalog listing."""
     sha256 = listed.versions[version].sha256
     return {"builtin": False, "name": listed.name, "sha256": sha256, "type": listed.kind, "version": version}
 
@@ -97,77 +101,83 @@ def _unsupported() -> UnsupportedOperation:
     return UnsupportedOperation(MultipleErrors("unsupported operation").args[0])
 
 
-def _without_type(name: str, what: str) -> Response:
+def _without_type(name: str, action: str) -> Response:
+    """Return Vault's deprecation warning for a catalog path without a plugin type. Raises UnsupportedOperation if
+    ``name`` is itself a type.
+    """
     if name in catalog.KINDS:
         raise _unsupported()
-    return Response(warnings=[f'Deprecated API endpoint, cannot {what} catalog for "{name}"'])
+    return Response(warnings=[f'Deprecated API endpoint, cannot {action} catalog for "{name}"'])
 
 
 class PluginRoutes(SystemRoutes):
-    """The plugin catalog: what is part of Caveau, what installed Python packages add, and registered programs."""
+    """The plugin catalog: built-in plugins, installed Python packages, and registered external plugins."""
 
     @read("plugins/catalog[/]", in_namespaces=True, node="any")
     async def list_catalog(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List all plugins that can be mounted."""
-        found = {kind: await _available(kind) for kind in catalog.KINDS}
+        available = {kind: await _available(kind) for kind in catalog.KINDS}
         detailed = await asyncio.to_thread(
-            lambda: [_detail(kind, name, point) for kind, points in found.items() for name, point in points.items()]
+            lambda: [_detail(kind, name, point) for kind, points in available.items() for name, point in points.items()]
         )
-        for each in await catalog.everything(req.root):
-            detailed += [_registered(each, version) for version in sorted(each.versions, key=order)]
-        detailed.sort(key=lambda each: (each["type"], each["name"]))
-        names = {kind: sorted({each["name"] for each in detailed if each["type"] == kind}) for kind in catalog.KINDS}
-        return {**{kind: each for kind, each in names.items() if each}, "detailed": detailed}
+        for plugin in await catalog.everything(req.root):
+            detailed += [_registered(plugin, version) for version in sorted(plugin.versions, key=order)]
+        detailed.sort(key=lambda item: (item["type"], item["name"]))
+        names = {kind: sorted({item["name"] for item in detailed if item["type"] == kind}) for kind in catalog.KINDS}
+        return {**{kind: values for kind, values in names.items() if values}, "detailed": detailed}
 
     @list_("plugins/catalog/{type}", sudo=True, in_namespaces=True, node="any")
     async def list_type(self, req: CoreRequest, p: PluginType) -> dict[str, Any]:
         """List the plugins of one type."""
         if p.type not in catalog.KINDS:
             raise _unsupported()
-        registered = {each.name for each in await catalog.everything(req.root) if each.kind == p.type}
+        registered = {plugin.name for plugin in await catalog.everything(req.root) if plugin.kind == p.type}
         return {"keys": sorted(registered | (await _available(p.type)).keys())}
 
     @read("plugins/catalog/{type}/{name:some}", sudo=True, in_namespaces=True, node="any")
     async def read_plugin(self, req: CoreRequest, p: PluginVersion) -> Response | dict[str, Any]:
-        """Show one plugin. Without a version, this is the registered program without one, or else what is part of the
-        server, or else the latest registered version."""
+        """Read a plugin's catalog entry.
+
+        Without a version, this returns the unversioned external plugin, or else the built-in or installed one, or else
+        the latest registered version.
+        """
         if (kind := kind_of(p.type)) is None:
             return _without_type(f"{p.type}/{p.name}", "read plugin information from")
         version = normalized(p.version)
-        listed = await catalog.find(req.root, kind, p.name)
-        if listed is not None and not version and p.name not in await _available(kind):
-            version = listed.latest()
-        if listed is not None and version in listed.versions:
-            found = listed.versions[version]
-            shown = {**_registered(listed, version), "args": list(found.args), "command": found.command}
+        plugin = await catalog.find(req.root, kind, p.name)
+        if plugin is not None and not version and p.name not in await _available(kind):
+            version = plugin.latest()
+        if plugin is not None and version in plugin.versions:
+            registration = plugin.versions[version]
+            data = {**_registered(plugin, version), "args": list(registration.args), "command": registration.command}
         else:
             point = existing((await _available(kind)).get(p.name))
-            shown = {"args": None, "command": "", "sha256": "", **await asyncio.to_thread(_detail, kind, p.name, point)}
-            if version not in ("", shown["version"]):
+            data = {"args": None, "command": "", "sha256": "", **await asyncio.to_thread(_detail, kind, p.name, point)}
+            if version not in ("", data["version"]):
                 raise NotFound
-        del shown["type"]
-        return {"oci": False, **shown}
+        del data["type"]
+        return {"oci": False, **data}
 
     @read("plugins/catalog/{name}", sudo=True, in_namespaces=True, node="any")
     async def read_untyped(self, req: CoreRequest, p: UntypedName) -> Response:
-        """Only returns a warning: plugins are identified by type and name."""
+        """Return a deprecation warning only, because plugins are identified by type and name."""
         return _without_type(p.name, "read plugin information from")
 
     @update("plugins/catalog/{type}/{name:some}", "plugins/catalog/{name}", sudo=True)
     async def register(self, req: CoreRequest, p: RegisterParams) -> Response | None:
-        """Register a program made for Vault, which is in the plugin directory of the server. If the path has no type,
-        the program is asked for it.
+        """Register an external Vault plugin whose binary is in the server's plugin directory. If the path has no type,
+        the plugin is queried for it.
 
-        In a cluster, each node needs the program in its own directory.
+        In a cluster, each node needs the binary in its own plugin directory.
         """
         if p.name in catalog.KINDS:
             raise _unsupported()
-        kind, named, registration = checked(p)
-        found, version, warnings = await req.once(
-            lambda: recognized(req.tenant.namespaces.plugins, p.name, kind, named, registration)
+        kind, requested_version, registration = checked(p)
+        plugin_kind, version, warnings = await req.once(
+            lambda: recognized(req.tenant.namespaces.plugins, p.name, kind, requested_version, registration)
         )
-        authorize_as(req, f"sys/plugins/catalog/{found}/{p.name}")  # the type can be a number, or be detected
-        await catalog.register(req.root, found, p.name, version, registration)
+        authorize_as(req, f"sys/plugins/catalog/{plugin_kind}/{p.name}")  # the type can be a number, or be detected
+        await catalog.register(req.root, plugin_kind, p.name, version, registration)
 
         async def enable() -> None:
             for tenant in req.tenant.namespaces.tenants():
@@ -178,10 +188,10 @@ class PluginRoutes(SystemRoutes):
 
     @delete("plugins/catalog/{type}/{name:some}", sudo=True, loses="details")
     async def deregister(self, req: CoreRequest, p: PluginVersion) -> Response | None:
-        """Remove a version of a registered program, or the program without one. Mounts can use it until their next
-        start.
+        """Deregister one version of an external plugin, or the unversioned one. Mounts can keep using it until their
+        next start.
 
-        Installed Python packages must be uninstalled on the server.
+        Plugins that are Python packages must be uninstalled on the server instead.
         """
         if (kind := kind_of(p.type)) is None:
             return _without_type(f"{p.type}/{p.name}", "deregister plugin from")
@@ -196,7 +206,7 @@ class PluginRoutes(SystemRoutes):
 
     @delete("plugins/catalog/{name}", sudo=True, writes=False, in_namespaces=True)
     async def deregister_untyped(self, req: CoreRequest, p: UntypedName) -> Response:
-        """Only returns a warning: plugins are identified by type and name."""
+        """Return a deprecation warning only, because plugins are identified by type and name."""
         return _without_type(p.name, "deregister plugin from")
 
     # Pinned versions
@@ -204,8 +214,8 @@ class PluginRoutes(SystemRoutes):
     @read("plugins/pins", node="any")
     async def list_pins(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the plugins with a pinned version."""
-        listed = await catalog.everything(req.root)
-        return {"pinned_versions": [_pin(each) for each in listed if each.pinned is not None]}
+        registered = await catalog.everything(req.root)
+        return {"pinned_versions": [_pin(plugin) for plugin in registered if plugin.pinned is not None]}
 
     @read("plugins/pins/{type}/{name:some}", node="any")
     async def read_pin(self, req: CoreRequest, p: PluginName) -> dict[str, Any]:
@@ -217,7 +227,9 @@ class PluginRoutes(SystemRoutes):
 
     @update("plugins/pins/{type}/{name:some}")
     async def pin(self, req: CoreRequest, p: PluginVersion) -> Response:
-        """Let all mounts of a plugin use one version. Those that use another one change when the plugin is reloaded."""
+        """Pin all mounts of a plugin to one version. Mounts that run another version switch when the plugin is
+        reloaded.
+        """
         kind = _kind(p)
         if not p.version:
             raise InvalidRequest("missing plugin version")
@@ -252,12 +264,14 @@ class PluginRoutes(SystemRoutes):
 
     @read("plugins/reload/backend/status", in_namespaces=True, node="any")
     async def reload_status(self, req: CoreRequest, p: ReloadId) -> None:
-        """Always not found: a plugin is reloaded when the request for it is answered, so nothing is left to report."""
+        """Read the status of a reload. This always returns 404, because a reload completes before its response is
+        sent.
+        """
         raise NotFound("a reload is complete when its request is answered, so there is no status")
 
     @update("plugins/reload/{type}/{name:some}", in_namespaces=True)
     async def reload_type(self, req: CoreRequest, p: ReloadTypeParams) -> Response:
-        """Reload the engines, auth methods or connections to databases of a plugin."""
+        """Reload the secrets engines, auth methods or database connections that use a plugin."""
         if p.type not in (*catalog.KINDS, "unknown"):
             raise unsupported_path()
         tables = _TABLES.get(p.type, ())
@@ -266,11 +280,14 @@ class PluginRoutes(SystemRoutes):
 
 
 async def _reload(req: CoreRequest, mounts: list[Mount], database: str) -> Response:
-    """``database``: the plugin whose connections are reset, too. Who may reload plugins needs no rights for the mounts
-    that have them."""
+    """Rebuild the engines of ``mounts``, and reset the database connections that use the plugin ``database``, if one is
+    named.
+
+    A caller who may reload plugins needs no permissions on the affected mounts.
+    """
     for mount in mounts:
         await req.tenant.mounts.rebuild(req.root, mount)
-    done = len(mounts)
-    for mount in [each for each in req.tenant.router if database and each.entry.type == "database"]:
-        done += (await mount.ask(req.root, "update", f"reload/{database}")).data["count"]
-    return Response({"reload_id": str(uuid.uuid4())}, warnings=[] if done else ["no plugins were reloaded"])
+    reloaded = len(mounts)
+    for mount in [candidate for candidate in req.tenant.router if database and candidate.entry.type == "database"]:
+        reloaded += (await mount.ask(req.root, "update", f"reload/{database}")).data["count"]
+    return Response({"reload_id": str(uuid.uuid4())}, warnings=[] if reloaded else ["no plugins were reloaded"])

@@ -21,16 +21,18 @@ from .base import SystemRoutes, measured
 _MAX_NAME = 512
 _SOURCES = ("", "platform", "seal")
 _MOST_WARNINGS = 10
-_OF_THE_SERVER = ("sys/", "identity/", "cubbyhole/")  # policies from Vault Enterprise name paths that are only there
+# Policies from Vault Enterprise name paths in these mounts that do not exist here, which should not cause warnings.
+_OF_THE_SERVER = ("sys/", "identity/", "cubbyhole/")
 _NO_TEXT = "'policy' parameter not supplied or empty"
 _SETTINGS = {
     "cas_required": "cas_required",
     "allow_slashes_in_identity_templates": "template_slashes",
     "allow_wildcards_in_identity_templates": "template_wildcards",
 }
-"""The names of settings in the store, by those in the API."""
+"""Maps the API names of policy settings to their stored names."""
 _STORED_NAME = name_wire(lambda name: name.rstrip("/").lower(), ignores_case=True)
-"""For reading and deleting. It keeps white space, because earlier releases could store a name that ends in a space."""
+"""Normalizes names for reads and deletes. It keeps whitespace, because earlier releases could store a name that ends in
+a space."""
 _NEW_NAME = name_wire(lambda name: name.lstrip().rstrip("/ ").lower(), ignores_case=True)
 
 
@@ -84,11 +86,11 @@ class PolicyRoutes(SystemRoutes):
     async def list_detailed_policies(self, req: CoreRequest, p: PolicyFolder) -> dict[str, Any]:
         """List the ACL policies with their contents."""
         info: dict[str, Any] = {}
-        slices = Slices()
+        yielder = Slices()
         for name in await p.names(req):
             if (stored := await req.tenant.policies.get(req.root, name)) is not None:
                 info[name] = _shown(name, stored)
-            await slices.next()
+            await yielder.next()
         return {"keys": list(existing(info)), "key_info": info}
 
     @read("policy[/]", in_namespaces=True, node="any")
@@ -126,7 +128,7 @@ class PolicyRoutes(SystemRoutes):
     @patch("policies/acl/{name:some}", in_namespaces=True)
     @measured("policy.set_policy")
     async def patch_policy(self, req: CoreRequest, p: PolicyParams) -> Response:
-        """Change an ACL policy. Missing fields keep their values."""
+        """Update an ACL policy. Omitted fields keep their values."""
         if "policy" in p.given and not p.policy:
             raise InvalidRequest(_NO_TEXT)
         stored = await req.tenant.policies.get(req.root, p.name)
@@ -138,6 +140,9 @@ class PolicyRoutes(SystemRoutes):
         return Response(status=200, warnings=warnings)
 
     async def _write(self, req: CoreRequest, p: PolicyParams, text: str, warnings: list[str]) -> Response | None:
+        """Validate and store an ACL policy, and return a response with ``warnings`` and the policy's own, if there are
+        any.
+        """
         if not text:
             raise InvalidRequest(_NO_TEXT)
         if len(p.name) > _MAX_NAME:
@@ -163,9 +168,9 @@ class PolicyRoutes(SystemRoutes):
     @read("policies/password/{name}", in_namespaces=True, node="any")
     async def read_password_policy(self, req: CoreRequest, p: PasswordPolicyName) -> dict[str, Any]:
         """Show a password policy."""
-        shown = {"policy": await req.tenant.passwords.text(req.root, p.name)}
+        data = {"policy": await req.tenant.passwords.text(req.root, p.name)}
         source = await req.tenant.passwords.source(req.root, p.name)
-        return shown | {"entropy_source": source} if source else shown
+        return data | {"entropy_source": source} if source else data
 
     @update("policies/password/{name}", in_namespaces=True)
     async def write_password_policy(self, req: CoreRequest, p: PasswordPolicyParams) -> Response | None:
@@ -192,7 +197,7 @@ class PolicyRoutes(SystemRoutes):
 
 def _shown(name: str, stored: StoredPolicy) -> dict[str, Any]:
     policy = stored.policy
-    shown = {
+    data = {
         "name": name,
         "policy": stored.text,
         "version": stored.version,
@@ -201,20 +206,22 @@ def _shown(name: str, stored: StoredPolicy) -> dict[str, Any]:
         "allow_wildcards_in_identity_templates": policy.template_wildcards,
     }
     if stored.modified:
-        shown["modified"] = rfc3339(stored.modified)
+        data["modified"] = rfc3339(stored.modified)
     if policy.expiration is not None:
-        shown["expiration"] = rfc3339(policy.expiration)
-    return shown
+        data["expiration"] = rfc3339(policy.expiration)
+    return data
 
 
 def _settings(req: CoreRequest, p: PolicyParams, old: StoredPolicy | None = None) -> dict[str, Any]:
-    """The settings of a policy after a request. Those that are missing in it stay as in ``old``. Raises
-    InvalidRequest."""
+    """Return the policy settings that result from a request. Omitted settings keep their values from ``old``.
+
+    Raises InvalidRequest if both ``expiration`` and ``ttl`` are given.
+    """
     settings: dict[str, Any] = {}
     if old is not None:
         settings = {"cas_required": old.cas_required, "expiration": old.policy.expiration}
         settings |= {name: getattr(old.policy, name) for name in ("template_slashes", "template_wildcards")}
-    settings |= {name: getattr(p, given) for given, name in _SETTINGS.items() if given in p.given}
+    settings |= {name: getattr(p, param) for param, name in _SETTINGS.items() if param in p.given}
     if p.expiration is not None:
         settings["expiration"] = p.expiration
     if "ttl" in p.given:
@@ -225,38 +232,43 @@ def _settings(req: CoreRequest, p: PolicyParams, old: StoredPolicy | None = None
 
 
 async def rules_without_effect(router: Router, policy: Policy) -> list[str]:
-    """Return warnings about the first rules of a policy that apply to no request, because the engine there has no such
-    path. Rules for mounts that do not exist yet are not checked.
+    """Return warnings for the first rules of a policy that match no request, because the mounted engine has no such
+    path.
 
-    The usual reason is version 2 of ``kv``: a rule for ``secret/app`` has no effect, since the API path is
-    ``secret/data/app``.
+    Rules for mounts that do not exist yet are not checked. The usual cause is KV version 2: a rule for ``secret/app``
+    has no effect, since the API path is ``secret/data/app``.
     """
     warnings: list[str] = []
-    slices = Slices()
+    yielder = Slices()
     for rule in policy.rules:
         if len(warnings) == _MOST_WARNINGS:
             break
-        await slices.next()
-        certain = re.split(r"\*|(?:^|/)\+", rule.path, maxsplit=1)[0]  # the part before wildcards
-        found = None if "{{" in rule.path else router.match(certain)
-        if found is not None and not _may_match(*found, ends=certain == rule.path):
-            warnings.append(_warning(found[0], rule.path))
+        await yielder.next()
+        literal_prefix = re.split(r"\*|(?:^|/)\+", rule.path, maxsplit=1)[0]  # the part before wildcards
+        match = None if "{{" in rule.path else router.match(literal_prefix)
+        if match is not None and not _may_match(*match, ends=literal_prefix == rule.path):
+            warnings.append(_warning(match[0], rule.path))
     return warnings
 
 
-def _may_match(mount: Mount, within: str, *, ends: bool) -> bool:
+def _may_match(mount: Mount, relative_path: str, *, ends: bool) -> bool:
+    """Return whether a rule's literal prefix, relative to a mount, could match one of the engine's routes.
+
+    ``ends`` is true if the rule has no wildcard after the prefix.
+    """
     segments = mount.engine.first_segments()
-    if not within or "" in segments or mount.point in _OF_THE_SERVER:
+    if not relative_path or "" in segments or mount.point in _OF_THE_SERVER:
         return True
-    first, slash, _ = within.partition("/")
-    return first in segments if slash or ends else any(each.startswith(first) for each in segments)
+    first, slash, _ = relative_path.partition("/")
+    return first in segments if slash or ends else any(segment.startswith(first) for segment in segments)
 
 
 def _warning(mount: Mount, path: str) -> str:
+    """Return the warning for a rule without effect, with the correct paths if the mount is KV version 2."""
     engine, point = mount.engine, mount.point
     rest = path.removeprefix(point)
     if isinstance(engine, SecretKeeper):
-        data, metadata = (point + place for place in (engine.data_path(rest), engine.metadata_path(rest)))
+        data, metadata = (point + api_path for api_path in (engine.data_path(rest), engine.metadata_path(rest)))
         return (
             f'The rule for "{path}" has no effect, because {point} has version 2 of the kv engine. Use "{data}" for '
             f'the data, and "{metadata}" to list and delete secrets.'

@@ -1,4 +1,4 @@
-"""``sys/pprof``: profiles in text form, as far as Python has an equivalent of Go's."""
+"""``sys/pprof``: text profiles, for those of Go's profiles that have an equivalent in Python."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ..requests.request import CoreRequest
 from ..telemetry import profiles
 from .base import SystemRoutes, unsupported_path
 
-_LONGEST = 60.0  # seconds
+_LONGEST = 60.0
 _OFFERED = {
     "goroutine": "stacks of all tasks and threads",
     "heap": "number of objects by type",
@@ -34,7 +34,7 @@ class ProfileRoutes(SystemRoutes):
     @read("pprof[/]", node="this", setting="unauthenticated_pprof_access")
     async def profiles(self, req: CoreRequest, p: NoParams) -> Response:
         """List the available profiles."""
-        return _text("".join(f"{name}: {what}\n" for name, what in _OFFERED.items()))
+        return _text("".join(f"{name}: {description}\n" for name, description in _OFFERED.items()))
 
     @read("pprof/goroutine", node="this", setting="unauthenticated_pprof_access")
     async def tasks(self, req: CoreRequest, p: NoParams) -> Response:
@@ -61,7 +61,7 @@ class ProfileRoutes(SystemRoutes):
 
     @read("pprof/{name:segment}", node="this", setting="unauthenticated_pprof_access")
     async def other(self, req: CoreRequest, p: ProfileName) -> Response:
-        """Refuse an unavailable profile, and name the available ones."""
+        """Reject a request for an unavailable profile, and list the available ones."""
         if p.name not in _GO:
             raise unsupported_path()
         raise InvalidRequest(f"{p.name} is only available in Go's runtime; available here: {', '.join(_OFFERED)}")

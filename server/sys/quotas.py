@@ -1,4 +1,4 @@
-"""``sys/quotas``: limits for the rate of requests and the number of leases."""
+"""``sys/quotas``: rate limit quotas and lease count quotas."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class QuotaConfigParams(Params):
 class QuotaRoutes(SystemRoutes):
     @read("quotas/config", node="any")
     async def read_quota_config(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show the settings for all rate limits."""
+        """Read the settings that apply to all rate limit quotas."""
         config = req.tenant.current.quotas.config
         return {
             "absolute_rate_limit_exempt_paths": config.absolute_exempt_paths,
@@ -57,7 +57,7 @@ class QuotaRoutes(SystemRoutes):
 
     @update("quotas/config")
     async def write_quota_config(self, req: CoreRequest, p: QuotaConfigParams) -> None:
-        """Set the settings for all rate limits. Missing settings are reset."""
+        """Replace the settings that apply to all rate limit quotas. Omitted settings are reset to their defaults."""
         if len(p.rate_limit_exempt_paths) + len(p.absolute_rate_limit_exempt_paths) > _MAX_EXEMPT:
             raise InvalidRequest(f"at most {_MAX_EXEMPT} paths can be exempt; end one in * to cover more")
         config = QuotaConfig(
@@ -72,24 +72,24 @@ class QuotaRoutes(SystemRoutes):
     @list_("quotas/rate-limit", node="any")
     @list_("quotas/lease-count")
     async def list_quotas(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the limits of this kind."""
+        """List the quotas of this type."""
         return {"keys": existing(await req.root.list(f"{FOLDER}{_kind(req)}/"))}
 
     @delete("quotas/rate-limit/{name}", "quotas/lease-count/{name}", loses="nothing")
     async def delete_quota(self, req: CoreRequest, p: QuotaName) -> None:
-        """Delete a limit."""
+        """Delete a quota."""
         kind = _kind(req)
         req.root.delete(f"{FOLDER}{kind}/{p.name}")
         req.on_commit(lambda: req.tenant.current.quotas.remove(kind, p.name))
 
     @read("quotas/rate-limit/{name}", node="any")
     async def read_rate_limit(self, req: CoreRequest, p: QuotaName) -> dict[str, Any]:
-        """Show a rate limit."""
+        """Read a rate limit quota."""
         return _shown(existing(req.tenant.current.quotas.rates.get(p.name)))
 
     @update("quotas/rate-limit/{name}")
     async def write_rate_limit(self, req: CoreRequest, p: RateLimitParams) -> None:
-        """Create or replace a rate limit, which is the allowed number of requests per client and interval."""
+        """Create or replace a rate limit quota, which limits the number of requests per client and interval."""
         quota = RateLimit.given(p)
         secondary = quota.secondary_rate or (quota.rate if quota.group_by.startswith("entity") else 0.0)
         group_by, interval = quota.group_by or "ip", quota.interval or 1
@@ -98,7 +98,7 @@ class QuotaRoutes(SystemRoutes):
 
     @read("quotas/lease-count/{name}")
     async def read_lease_count(self, req: CoreRequest, p: QuotaName) -> dict[str, Any]:
-        """Show a limit for the number of leases, with the current number."""
+        """Read a lease count quota, including the current number of leases."""
         quota = existing(req.tenant.current.quotas.leases.get(p.name))
         if quota.is_watched:
             namespace, _ = req.tenant.namespaces.find(quota.namespace, "")
@@ -108,10 +108,13 @@ class QuotaRoutes(SystemRoutes):
 
     @update("quotas/lease-count/{name}")
     async def write_lease_count(self, req: CoreRequest, p: LeaseCountParams) -> None:
-        """Create or replace a limit for the number of concurrent leases and tokens."""
+        """Create or replace a lease count quota, which limits the number of concurrent leases and tokens."""
         await self._put_quota(req, LeaseCount.given(p), p)
 
     async def _put_quota(self, req: CoreRequest, quota: Quota, p: ScopeParams) -> None:
+        """Resolve a quota's scope, store the quota, and activate it on commit. Raises InvalidRequest if another quota
+        has the same scope.
+        """
         quota = await _placed(req, quota, p)
         for other in await stored(req.root, quota.kind):
             if other.scope == quota.scope and other.name != quota.name:
@@ -121,47 +124,54 @@ class QuotaRoutes(SystemRoutes):
 
 
 def _kind(req: CoreRequest) -> str:
+    """Return the quota type in the request path: ``rate-limit`` or ``lease-count``."""
     return req.path.split("/")[1]
 
 
 def _shown(quota: Quota) -> dict[str, Any]:
-    """Rates are whole numbers if possible, since some clients cannot parse ``1.0`` as an integer."""
-    shown = {
+    """Format a quota for a response. Whole rates are returned as integers, since some clients cannot parse ``1.0`` as
+    one.
+    """
+    data = {
         name: int(value) if isinstance(value, float) and value.is_integer() else value
         for name, value in asdict(quota).items()
         if name not in ("namespace", "mount", "suffix")
     }
-    return shown | {"type": quota.kind, "path": quota.path}
+    return data | {"type": quota.kind, "path": quota.path}
 
 
 async def _placed(req: CoreRequest, quota: Quota, p: ScopeParams) -> Quota:
-    """The quota with the scope that a request names. Raises InvalidRequest if this does not exist."""
+    """Return ``quota`` with the namespace, mount and path suffix that the request names.
+
+    Raises InvalidRequest if that scope does not exist, or does not support the quota's role.
+    """
     namespaces = req.tenant.namespaces
     namespace, path = namespaces.find("", p.path.removeprefix("/").removesuffix("/") + "/")
     mount = suffix = ""
     tenant = await namespaces.tenant(namespace)
-    found = tenant.router.match(path) if path not in ("", "/") else None
-    if found is not None:
-        # this read makes the request run again if the mount is moved or disabled meanwhile
-        mount, suffix = (await tenant.mounts.stored_entry(req.root, found[0])).point, found[1].rstrip("/")
-        if mount != found[0].point:
-            raise InvalidRequest(f"the mount at {found[0].point} has just been moved to {mount}")
+    match = tenant.router.match(path) if path not in ("", "/") else None
+    if match is not None:
+        # This read makes the transaction retry if the mount is moved or disabled concurrently.
+        mount, suffix = (await tenant.mounts.stored_entry(req.root, match[0])).point, match[1].rstrip("/")
+        if mount != match[0].point:
+            raise InvalidRequest(f"the mount at {match[0].point} has just been moved to {mount}")
     elif path not in ("", "/"):
         raise InvalidRequest(f'invalid mount path "{path[:512]}"')
     elif namespace.path:
-        await namespaces.stored(req.root, namespace)  # and this one if the namespace is deleted
+        # Likewise, this read makes the transaction retry if the namespace is deleted concurrently.
+        await namespaces.stored(req.root, namespace)
     if quota.role:
         if suffix:
             raise InvalidRequest(
                 "Quotas cannot contain both a path suffix and a role. If a role is provided, path must be a valid "
                 "auth mount with a concept of roles"
             )
-        if found is None or found[0].entry.table != "auth":
+        if match is None or match[0].entry.table != "auth":
             raise InvalidRequest(
                 f'Mount path "{mount}" is not a valid auth method and therefore unsuitable for use with '
                 "role-based quotas"
             )
-        if type(found[0].engine).login_role is Engine.login_role:
+        if type(match[0].engine).login_role is Engine.login_role:
             raise InvalidRequest(f'Mount path "{mount}" does not support use with role-based quotas')
     inheritable = quota.inheritable if "inheritable" in p.given else not namespace.path and not mount
     return replace(quota, name=p.name, namespace=namespace.path, mount=mount, suffix=suffix, inheritable=inheritable)

@@ -1,4 +1,4 @@
-"""``sys/storage/raft``: the members of the cluster, how they join, and their health."""
+"""``sys/storage/raft``: cluster membership, joining, and autopilot health."""
 
 from __future__ import annotations
 
@@ -79,13 +79,13 @@ class RaftRoutes(SystemRoutes):
 
     @update("storage/raft/join", auth=False, sealed=True, writes=False, node="this")
     async def join(self, req: CoreRequest, p: JoinParams) -> Response:
-        """Join a cluster with this new node."""
+        """Join this new node to a Raft cluster."""
         raft = self.raft
         if (status := raft.engine.status).removed:
             raise InvalidRequest(status.failure)
         if raft.joining.member:
-            alone = len(status.configuration.servers) == 1
-            return Response(data={"joined": True} | ({"warnings": [_ALONE]} if alone else {}), bare=True)
+            single_node = len(status.configuration.servers) == 1
+            return Response(data={"joined": True} | ({"warnings": [_ALONE]} if single_node else {}), bare=True)
         target = JoinTarget.of({name: getattr(p, name) or "" for name in specs_of(JoinTarget)})
         try:
             await raft.joining.join(target, non_voter=p.non_voter)
@@ -105,7 +105,7 @@ class RaftRoutes(SystemRoutes):
 
     @update("storage/raft/bootstrap/answer", auth=False, writes=False)
     async def answer(self, req: CoreRequest, p: AnswerParams) -> dict[str, Any]:
-        """Admit a node that has answered its challenge, or has a join token."""
+        """Admit a node that has solved its challenge or presents a join token."""
         return await self.raft.admission.admit(Answer.given(p))
 
     @update("storage/raft/join-token", sudo=True, writes=False)
@@ -155,12 +155,15 @@ class RaftRoutes(SystemRoutes):
         await self.raft.demote(node)
 
     async def _let_another_lead(self, node: str) -> None:
-        """If ``node`` is this leader, hand over and raise NeedsLeader: a leader cannot remove or demote itself."""
+        """If ``node`` is this node and it is the leader, transfer leadership and raise NeedsLeader, because a leader
+        cannot remove or demote itself.
+        """
         role = self.server.role
         if node == role.node and role.leads and not role.alone:
             await role.step_down(asking=1)
             with suppress(StoreError):
-                await self.raft.engine.read_index()  # from the new leader, which may not know yet that it leads
+                # Wait for the new leader, which may not know yet that it has been elected.
+                await self.raft.engine.read_index()
             raise NeedsLeader
 
     # The certificate authority
@@ -180,7 +183,7 @@ class RaftRoutes(SystemRoutes):
 
     @read("storage/raft/autopilot/configuration")
     async def read_autopilot(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show the autopilot's settings for managing members."""
+        """Read the autopilot configuration."""
         settings = (await self.raft.autopilot.settings()).wire()
         return {
             name: format_duration(int(value)) if isinstance(value, float) else value for name, value in settings.items()
@@ -188,14 +191,14 @@ class RaftRoutes(SystemRoutes):
 
     @update("storage/raft/autopilot/configuration", writes=False)
     async def write_autopilot(self, req: CoreRequest, p: AutopilotParams) -> Response | None:
-        """Change the autopilot's settings for managing members."""
+        """Update the autopilot configuration."""
         changes = {name: getattr(p, name) for name in p.given & AutopilotSettings.specs().keys()}
         warnings = await self.raft.autopilot.configure(changes)
         return Response(warnings=warnings) if warnings else None
 
     @read("storage/raft/autopilot/state")
     async def autopilot_state(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Show the health of each member. Only the leader knows it."""
+        """Read the health of each cluster member, which only the leader tracks."""
         raft = self.raft
         if not raft.engine.is_leader:
             return {}
@@ -203,28 +206,30 @@ class RaftRoutes(SystemRoutes):
         members = raft.autopilot.look(settings)
         term = raft.engine.status.term
         servers = {}
-        for each in members:
-            told = await raft.ask(each.server, again=False) if each.connected else None
-            servers[each.server.id] = _state(each, raft.node, term, told.version if told else "")
-        others = [each.server.id for each in members if not each.server.voter]
+        for member in members:
+            info = await raft.ask(member.server, again=False) if member.connected else None
+            servers[member.server.id] = _state(member, raft.node, term, info.version if info else "")
+        non_voters = [member.server.id for member in members if not member.server.voter]
         return {
-            "healthy": all(each.healthy for each in members),
+            "healthy": all(member.healthy for member in members),
             "failure_tolerance": raft.autopilot.failure_tolerance(members),
             "leader": raft.node,
-            "voters": [each.server.id for each in members if each.server.voter],
+            "voters": [member.server.id for member in members if member.server.voter],
             "servers": servers,
-            **({"non_voters": others} if others else {}),
+            **({"non_voters": non_voters} if non_voters else {}),
         }
 
     # Commits
 
     @read("storage/raft/commits", node="this")
     async def read_commits(self, req: CoreRequest, p: CommitsParams) -> dict[str, Any]:
-        """Show how long each step of the last commits took, in seconds. Includes only commits that this node led."""
+        """Read how long each stage of the most recent commits took, in seconds. Only includes commits made while this
+        node was the leader.
+        """
         if p.limit < 0:
             raise InvalidRequest("limit must not be negative")
         commits = self.raft.engine.commit_traces
-        return {"commits": [asdict(each) for each in commits[-p.limit :]]}
+        return {"commits": [asdict(commit) for commit in commits[-p.limit :]]}
 
 
 def _named(p: PeerParams) -> str:
@@ -233,19 +238,20 @@ def _named(p: PeerParams) -> str:
     return p.server_id
 
 
-def _state(each: Health, leader: str, term: int, version: str) -> dict[str, Any]:
-    server = each.server
+def _state(health: Health, leader: str, term: int, version: str) -> dict[str, Any]:
+    """Format a member's health for the autopilot state response."""
+    server = health.server
     kind = "voter" if server.voter else "non-voter"
     return {
         "id": server.id,
         "name": server.id,
         "address": server.address,
-        "node_status": "alive" if each.connected else "left",
-        "last_contact": _short(each.silent),
+        "node_status": "alive" if health.connected else "left",
+        "last_contact": _short(health.silent),
         "last_term": term,
-        "last_index": each.last,
-        "healthy": each.healthy,
-        "stable_since": rfc3339(each.stable),
+        "last_index": health.last,
+        "healthy": health.healthy,
+        "stable_since": rfc3339(health.stable),
         "status": "leader" if server.id == leader else kind,
         "version": version,
         "node_type": kind,
@@ -253,7 +259,7 @@ def _state(each: Health, leader: str, term: int, version: str) -> dict[str, Any]
 
 
 def _short(seconds: float) -> str:
-    """A duration in Go's format, with fractions for short ones."""
+    """Format a duration as Go does, with fractions for durations under a minute."""
     if seconds >= 1:
         return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s" if seconds < 60 else format_duration(int(seconds))
     return f"{seconds * 1000:.3f}".rstrip("0").rstrip(".") + "ms" if seconds else "0s"

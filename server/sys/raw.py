@@ -1,4 +1,4 @@
-"""``sys/raw``: the entries behind the barrier, by storage key.
+"""``sys/raw``: direct access to the entries behind the barrier, by storage key.
 
 This is for repairs. It bypasses the rest of the server: nothing validates the data, and data that is already in memory
 is not updated.
@@ -23,9 +23,9 @@ from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
 from .base import SystemRoutes, unsupported_path
 
 _KEPT: Final = frozenset((KEYRING, ROOT, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY, *BACKUPS.values()))
-"""Keys of the seal. They are never shown, and only the seal can change them."""
+"""The storage keys of the seal. They are never returned, and only the seal can change them."""
 _GZIP: Final = b"G\x1f\x8b"  # Vault's prefix for compressed values, and gzip's magic number (RFC 1952)
-_MAX_PLAIN = 32 << 20  # maximum bytes of a decompressed value
+_MAX_PLAIN = 32 << 20  # maximum size of a decompressed value
 _MAX_KEY = 1024
 
 
@@ -50,13 +50,13 @@ class RawWriteParams(RawReadParams):
 class RawRoutes(SystemRoutes):
     @list_("raw", "raw/{path:some}", sudo=True, node="any")
     async def list_raw(self, req: CoreRequest, p: RawListParams) -> dict[str, Any]:
-        """List the keys below a key."""
+        """List the storage keys under a prefix."""
         self._serves_raw()
         return {"keys": existing(await req.root.list(f"{p.path}/" if p.path else "", p.after, max(p.limit, 0)))}
 
     @read("raw[/]", "raw/{path:some}", sudo=True, node="any")
     async def read_raw(self, req: CoreRequest, p: RawReadParams) -> dict[str, Any]:
-        """Show an entry."""
+        """Read a storage entry."""
         value = await self._raw_value(req, p)
         if value is None:
             raise NotFound("")
@@ -66,7 +66,7 @@ class RawRoutes(SystemRoutes):
 
     @update("raw[/]", "raw/{path:some}", sudo=True, exists="raw_exists")
     async def write_raw(self, req: CoreRequest, p: RawWriteParams) -> None:
-        """Write an entry."""
+        """Write a storage entry."""
         old = await self._raw_value(req, p)
         if not p.path or len(p.path) > _MAX_KEY:
             raise InvalidRequest(f"the key of an entry has 1 to {_MAX_KEY} characters")
@@ -84,12 +84,13 @@ class RawRoutes(SystemRoutes):
 
     @delete("raw[/]", "raw/{path:some}", sudo=True)
     async def delete_raw(self, req: CoreRequest, p: RawPath) -> None:
-        """Delete an entry."""
+        """Delete a storage entry."""
         self._serves_raw()
         _check(p.path)
         req.root.delete(p.path)
 
     async def _raw_value(self, req: CoreRequest, p: RawReadParams) -> bytes | None:
+        """Validate a raw request, and return the stored value at its path, or None."""
         self._serves_raw()
         if p.encoding not in ("", "base64"):
             raise InvalidRequest(f'invalid encoding "{p.encoding[:64]}"')
@@ -97,16 +98,19 @@ class RawRoutes(SystemRoutes):
         return await req.root.get(p.path) if p.path else None
 
     def _serves_raw(self) -> None:
+        """Raise UnsupportedPath unless ``raw_storage_endpoint`` is enabled."""
         if not self.server.config.raw_storage_endpoint:
             raise unsupported_path()
 
 
 def _check(key: str) -> None:
+    """Raise InvalidRequest if the storage key belongs to the seal."""
     if key in _KEPT:
         raise InvalidRequest(f'cannot access "{key}"')
 
 
 def _decompressed(value: bytes) -> bytes:
+    """Decompress a value in Vault's gzip format. Raises InvalidRequest if it is corrupt or too large."""
     reader = zlib.decompressobj(wbits=31)  # 31: gzip
     try:
         plain = reader.decompress(value[1:], _MAX_PLAIN)

@@ -49,6 +49,9 @@ class RekeyRoutes(SystemRoutes):
     server: Dependencies
 
     def _rekey(self, req: CoreRequest) -> Rekey:
+        """Return the rekey operation for unseal keys or recovery keys, depending on the path. Raises Sealed if the
+        server is sealed.
+        """
         self.server.unsealed()
         return self.server.rekey_recovery if "recovery" in req.path else self.server.rekey
 
@@ -77,13 +80,13 @@ class RekeyRoutes(SystemRoutes):
             rekey.cancel()
             return
         rekey.check_supported()
-        asked = self.server.config.enable_unauthenticated_access is not None and req.token is None
-        rekey.cancel_named(p.nonce, needs_nonce=asked)
+        needs_nonce = self.server.config.enable_unauthenticated_access is not None and req.token is None
+        rekey.cancel_named(p.nonce, needs_nonce=needs_nonce)
 
     @update("rekey/update", "rekey-recovery-key/update", **_BY_SHARES, writes=False)
     @update("rotate/root/update", "rotate/recovery/update", writes=False)
     async def update_rekey(self, req: CoreRequest, p: ShareParams) -> Response:
-        """Enter one current key share. The last required one returns the new shares."""
+        """Submit one current key share. Once the threshold is reached, the response contains the new shares."""
         return _answer(req, await self._rekey(req).update(_key(req, p), p.nonce))
 
     @read("rekey/verify", "rekey-recovery-key/verify", **_BY_SHARES)
@@ -95,7 +98,7 @@ class RekeyRoutes(SystemRoutes):
     @update("rekey/verify", "rekey-recovery-key/verify", **_BY_SHARES, writes=False)
     @update("rotate/root/verify", "rotate/recovery/verify", writes=False)
     async def verify_rekey(self, req: CoreRequest, p: ShareParams) -> Response:
-        """Enter one new key share. The last required one activates the new shares."""
+        """Submit one new key share for verification. Once the threshold is reached, the new shares become active."""
         return Response(data=await self._rekey(req).verify(_key(req, p), p.nonce), bare=not _by_token(req))
 
     @delete("rekey/verify", "rekey-recovery-key/verify", **_BY_SHARES, writes=False)
@@ -116,15 +119,19 @@ class RekeyRoutes(SystemRoutes):
 
 
 def _by_token(req: CoreRequest) -> bool:
-    """Whether the path requires a token. Its answers have an envelope, as usual."""
+    """Return whether the request uses a ``sys/rotate/`` path. These require a token, and have the usual response
+    envelope.
+    """
     return req.path.startswith("rotate/")
 
 
 def _answer(req: CoreRequest, status: Mapping[str, Any]) -> Response:
+    """Build a rekey status response in the format that the request's path uses."""
     return Response(data=rotate_status(status)) if _by_token(req) else Response(data=status, bare=True)
 
 
 def _key(req: CoreRequest, p: ShareParams) -> str:
+    """Return the submitted key share. Raises InvalidRequest if it is missing on a ``sys/rotate/`` path."""
     if _by_token(req) and not p.key:
         raise InvalidRequest("missing required field 'key'")
     return p.key

@@ -1,4 +1,4 @@
-"""``sys/remount``."""
+"""``sys/remount``: moves a mount to another path."""
 
 from __future__ import annotations
 
@@ -39,20 +39,20 @@ class RemountRoutes(SystemRoutes):
         source, target = _paths(p)
         mount = await _movable(req, source, target)
         entry = await req.tenant.mounts.stored_entry(req.root, mount)
-        # Lease ids contain the old path, which will be invalid. Tokens are revoked after this transaction, as when
+        # Lease IDs contain the old path, which will become invalid. Tokens are revoked after this transaction, as when
         # a mount is disabled.
         if has_leases(mount):
             await req.tenant.revocations.revoke_prefix(source.rstrip("/"), tokens=False, persist=False)
         if mount.entry.table == "auth":
             req.after_commit.append(req.tenant.revocations.end_tokens(req.root, source))
-        # and the leases that were issued in the meantime
+        # Also revoke the leases that were issued in the meantime.
         req.after_commit.append(partial(req.tenant.revocations.revoke_prefix_later, source.rstrip("/")))
         await req.tenant.mounts.replace(req.root, mount, replace(entry, path=target.removeprefix("auth/")))
         await req.tenant.current.quotas.follow(req.root, req.tenant.namespace.path, source, target)
-        move = str(uuid.uuid4())
-        req.on_commit(lambda: self._moved(move, source, target))
+        migration_id = str(uuid.uuid4())
+        req.on_commit(lambda: self._moved(migration_id, source, target))
         return Response(
-            data={"migration_id": move},
+            data={"migration_id": migration_id},
             warnings=[
                 "Mount move has been queued. Progress will be reported in the server's log, "
                 "tagged with the returned migration_id"
@@ -60,10 +60,11 @@ class RemountRoutes(SystemRoutes):
             flat=True,
         )
 
-    def _moved(self, move: str, source: str, target: str) -> None:
+    def _moved(self, migration_id: str, source: str, target: str) -> None:
+        """Record a completed move in memory for ``remount/status``, evicting the oldest record at the limit."""
         if len(self._moves) >= _MOVES_KEPT:
             del self._moves[next(iter(self._moves))]
-        self._moves[move] = {"source_mount": source, "target_mount": target, "status": "success"}
+        self._moves[migration_id] = {"source_mount": source, "target_mount": target, "status": "success"}
 
     @read("remount/status/{migration_id:segment}", in_namespaces=True)
     async def remount_status(self, req: CoreRequest, p: MoveId) -> Mapping[str, Any]:
@@ -72,7 +73,7 @@ class RemountRoutes(SystemRoutes):
 
 
 def _paths(p: RemountParams) -> tuple[str, str]:
-    """The current and the new path of the mount. Raises InvalidRequest."""
+    """Return the normalized source and target paths. Raises InvalidRequest if one is missing or invalid."""
     if not p.from_ or not p.to:
         raise InvalidRequest("both 'from' and 'to' path must be specified as a string")
     for name, raw in (("from", p.from_), ("to", p.to)):
@@ -82,13 +83,13 @@ def _paths(p: RemountParams) -> tuple[str, str]:
 
 
 async def _movable(req: CoreRequest, source: str, target: str) -> Mount:
-    """The mount at ``source``. Raises InvalidRequest if it cannot be moved to ``target``."""
+    """Return the mount at ``source``. Raises InvalidRequest if it cannot be moved to ``target``."""
     if source.startswith(SINGLETONS) or source == "auth/token/":
         raise InvalidRequest(f'cannot remount "{source}"')
-    namespaces, here = req.tenant.namespaces, req.tenant.namespace
+    namespaces, current = req.tenant.namespaces, req.tenant.namespace
     for path in (source, target):
-        namespace, within = namespaces.find(here.path, path)
-        if within and namespace.id != here.id:
+        namespace, relative_path = namespaces.find(current.path, path)
+        if relative_path and namespace.id != current.id:
             raise InvalidRequest(
                 "a mount cannot be moved to another namespace. To move it within its namespace, send the request there"
             )
@@ -100,8 +101,8 @@ async def _movable(req: CoreRequest, source: str, target: str) -> Mount:
         raise InvalidRequest(f'cannot remount auth mount to non-auth mount "{target}"')
     if mount.entry.table == "mounts" and (relative != target or target.startswith(PROTECTED)):
         raise InvalidRequest(f"cannot remount to destination {target}")
-    if (taken := await req.tenant.mounts.in_the_way(req.root, target)) is not None:
-        raise InvalidRequest(f'path already in use at "{taken.point}"')
-    if (below := await req.tenant.namespaces.in_the_way(req.root, req.tenant.namespace, target)) is not None:
-        raise InvalidRequest(f'path already in use at "{below.path}"')
+    if (other_mount := await req.tenant.mounts.in_the_way(req.root, target)) is not None:
+        raise InvalidRequest(f'path already in use at "{other_mount.point}"')
+    if (child := await req.tenant.namespaces.in_the_way(req.root, req.tenant.namespace, target)) is not None:
+        raise InvalidRequest(f'path already in use at "{child.path}"')
     return mount

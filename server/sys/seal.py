@@ -66,7 +66,7 @@ class RotationParams(Params):
 
 
 def used(p: Params) -> dict[str, Any]:
-    """The given parameters, without the one that is only accepted for older clients."""
+    """Return the parameters that the request sets, except the ignored legacy parameter ``stored_shares``."""
     return {name: getattr(p, name) for name in p.given if name != "stored_shares"}
 
 
@@ -102,12 +102,12 @@ class SealRoutes(SystemRoutes):
     @read("seal-status", auth=False, sealed=True, in_namespaces=True, node="this")
     async def seal_status(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the status of the seal."""
-        server, told = self.server, await self.server.seal.status()
+        server, status = self.server, await self.server.seal.status()
         if server.sealed and not server.role.follows:
-            told["sealed"] = True  # it can have its keys, but still be loading its data
+            status["sealed"] = True  # The server may already have its keys, but still be loading its data.
         if server.role.removed:
-            told["removed_from_cluster"] = True
-        return Response(data=told, bare=True)
+            status["removed_from_cluster"] = True
+        return Response(data=status, bare=True)
 
     @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True)
     async def seal_backend_status(self, req: CoreRequest, p: NoParams) -> Response:
@@ -117,7 +117,7 @@ class SealRoutes(SystemRoutes):
     @update("unseal", auth=False, sealed=True, writes=False, node="this")
     @measured("core.unseal")
     async def unseal(self, req: CoreRequest, p: UnsealParams) -> Response:
-        """Enter one share of the unseal key."""
+        """Submit one share of the unseal key."""
         return Response(data=await self.server.seal.unseal(p.key, p.reset, p.migrate), bare=True)
 
     @update("seal", sudo=True, sealed=True, writes=False, node="this")
@@ -135,19 +135,19 @@ class SealRoutes(SystemRoutes):
     @update("step-down", sudo=True, writes=False)
     @measured("core.step_down")
     async def step_down(self, req: CoreRequest, p: NoParams) -> None:
-        """Make another node the active one, if one can take over."""
+        """Make the active node step down, if another node can become active."""
         await self.server.role.step_down(asking=1)
 
     # The keyring
 
     @read("key-status")
     async def key_status(self, req: CoreRequest, p: NoParams) -> Response:
-        """Show the term of the encryption key, and how often it was used."""
+        """Read the term of the active encryption key, and how many encryptions it has performed."""
         return Response(data=key_status(self.server.seal), flat=True)
 
     @update("rotate", "rotate/keyring", sudo=True, writes=False)
     async def rotate(self, req: CoreRequest, p: NoParams) -> None:
-        """Use a new encryption key from now on. Existing data remains readable."""
+        """Rotate the encryption key. New writes use the new key, and existing data remains readable."""
         async with self.server.seal.unsealed():
             await rotate(self.server.seal)
 
@@ -179,7 +179,7 @@ class SealRoutes(SystemRoutes):
     @update("generate-root/attempt", "generate-root", **_BY_SHARES, writes=False)
     @update("generate-root-token/attempt", writes=False)
     async def start_attempt(self, req: CoreRequest, p: AttemptParams) -> Response:
-        """Start to generate a root token."""
+        """Start generating a root token."""
         self.server.unsealed()
         return _attempt(req, await self.server.generate_root.init(p.otp, p.pgp_key))
 
@@ -193,7 +193,7 @@ class SealRoutes(SystemRoutes):
     @update("generate-root/update", **_BY_SHARES, writes=False)
     @update("generate-root-token/update", writes=False)
     async def update_attempt(self, req: CoreRequest, p: ShareParams) -> Response:
-        """Enter one key share. The last required one returns the encoded token."""
+        """Submit one key share. Once the threshold is reached, the response contains the encoded token."""
         self.server.unsealed()
         return _attempt(req, await self.server.generate_root.update(p.key, p.nonce))
 
@@ -204,7 +204,7 @@ class SealRoutes(SystemRoutes):
 
 
 def _attempt(req: CoreRequest, status: dict[str, Any]) -> Response:
-    """The answer about generating a root token. If the path requires a token, it has an envelope, as usual."""
+    """Build a root token generation response. Paths that require a token have the usual response envelope."""
     if not req.path.startswith("generate-root-token/"):
         return Response(data=status, bare=True)
     return Response(data=token_shape(status, update=req.path.endswith("/update")))

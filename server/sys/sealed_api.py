@@ -1,4 +1,6 @@
-"""The routes that a sealed server can answer: the public ones, and those that a listener opens to everyone."""
+"""The routes that a sealed server can serve: the public ones, and those that a listener opens to unauthenticated
+clients.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +33,10 @@ class RoutesWhileSealed(
 
 
 class SealedApi:
-    """Answers requests without policies and storage, so that a sealed server can do it. ``operations`` has those that
-    are available while sealed, by path."""
+    """Handles requests without policies or storage, so that a sealed server can serve them.
+
+    ``operations`` maps each path to the operations that are available on it while the server is sealed.
+    """
 
     routes = RoutesWhileSealed.routes
 
@@ -48,17 +52,17 @@ class SealedApi:
                 self._by_shares[f"sys/{route.template}"] = route.by_shares
 
     def is_public(self, path: str) -> bool:
-        """Whether ``path`` is available while sealed, and needs no token."""
+        """Return whether ``path`` is available while sealed, and needs no token."""
         if path not in self.operations:
             return False
         operation = self._by_shares.get(path)
         return operation is None or not self._server.config.needs_token(operation)
 
     async def handle(self, incoming: Incoming) -> Response:
-        """Answer a request for a path of ``sys/``. Raises CaveauError.
+        """Handle a request for a ``sys/`` path. Raises CaveauError if it fails.
 
-        No token is checked, and the server may be unsealed by the time the handler runs. So the handler of a route that
-        needs a token must test ``req.token``, and not whether the server is sealed.
+        No token is checked, and the server may be unsealed by the time the handler runs. The handler of a route that
+        needs a token must therefore test ``req.token``, and not whether the server is sealed.
         """
         if incoming.path in self._by_shares:  # these need an unsealed server, which may require a token for them
             raise Sealed
@@ -67,12 +71,12 @@ class SealedApi:
         request = CoreRequest(op, path, _NoStorage(), incoming.data, incoming.id, "sys/", incoming=incoming)
         request.headers = {"accept": incoming.headers.get("accept", "")}  # as for the mount of an unsealed server
         work = self._engine.handle(request)
-        answer = await (work if op == "read" else run_to_end(work))
-        return answer if isinstance(answer, Response) else Response(data=answer)
+        result = await (work if op == "read" else run_to_end(work))
+        return result if isinstance(result, Response) else Response(data=result)
 
 
 class _NoStorage:
-    """The storage of a sealed server."""
+    """A stand-in for storage that raises Sealed on any access."""
 
     def __getattr__(self, name: str) -> Any:
         raise Sealed

@@ -1,7 +1,8 @@
-"""``sys/search``: finds secrets by name and metadata, in all mounts of a namespace, and by user names and addresses.
+"""``sys/search``: finds secrets in all mounts of a namespace, by name, by metadata, or by the usernames and addresses
+in them.
 
-A caller finds what the same policies would also show otherwise: names in folders that they may list, and paths that
-their rules name and that they may read. What is shown is requested in their name, so the audit log has it.
+A search only reveals what the caller's policies already reveal: names in folders that the caller may list, and readable
+paths that the rules name exactly. The results are requested on the caller's behalf, so they appear in the audit log.
 """
 
 from __future__ import annotations
@@ -53,11 +54,13 @@ class SearchParams(Params):
 
 @dataclass(frozen=True, slots=True)
 class _Found:
+    """A secret that the caller may see, with the custom metadata that the caller may read."""
+
     path: str
     notes: Mapping[str, str]
     expiry: float | None
     view: _View
-    data: Mapping[str, str] = NOTHING  # if the secret was found by it
+    data: Mapping[str, str] = NOTHING  # set only if the query matched the secret's data
 
 
 class SearchRoutes(SystemRoutes):
@@ -70,60 +73,65 @@ class SearchRoutes(SystemRoutes):
             raise InvalidRequest(f"query has more than {_LONGEST_QUERY} characters")
         words = p.query.lower().split()
         latest = self.clock.time() + p.expires_within if "expires_within" in p.given else None
-        found, warnings = list[_Found](), list[str]()
+        results, warnings = list[_Found](), list[str]()
         reader = await Reader.of(req, p.readable_by) if p.readable_by else None
         if reader is not None and reader.reaches_child_namespaces():
             warnings.append("The entity also has permissions in child namespaces, whose secrets are not listed.")
-        async for each in _secrets(req, p.folder.strip("/")):
-            if reader is not None and not reader.can_read(each.view.data_path(each.path)):
+        async for result in _secrets(req, p.folder.strip("/")):
+            if reader is not None and not reader.can_read(result.view.data_path(result.path)):
                 continue
-            if latest is not None and (each.expiry is None or each.expiry > latest):
+            if latest is not None and (result.expiry is None or result.expiry > latest):
                 continue
-            if p.invalid_names and not path_problem("create", each.path):
+            if p.invalid_names and not path_problem("create", result.path):
                 continue
-            text = "\n".join((each.path, *(f"{name}={value}" for name, value in each.notes.items()))).lower()
+            text = "\n".join((result.path, *(f"{name}={value}" for name, value in result.notes.items()))).lower()
             if not all(word in text for word in words):
-                logins = await each.view.logins(each.path) if p.data else ""
+                logins = await result.view.logins(result.path) if p.data else ""
                 text += "\n" + logins.lower()
                 if not logins or not all(word in text for word in words):
                     continue
-                each = replace(each, data=dict(line.split("=", 1) for line in logins.splitlines()))
-            if len(found) == p.limit:
+                result = replace(result, data=dict(line.split("=", 1) for line in logins.splitlines()))
+            if len(results) == p.limit:
                 warnings.append(f"There are more than {p.limit} such secrets.")
                 break
-            found.append(each)
-        await _record(found)
-        found.sort(key=lambda each: (inf if latest is None or each.expiry is None else each.expiry, each.path))
-        info = {each.path: _shown(each) for each in found}
+            results.append(result)
+        await _record(results)
+        results.sort(
+            key=lambda result: (inf if latest is None or result.expiry is None else result.expiry, result.path)
+        )
+        info = {result.path: _shown(result) for result in results}
         return Response({"keys": list(info), "key_info": info}, warnings=warnings)
 
 
 async def _secrets(req: CoreRequest, folder: str) -> AsyncIterator[_Found]:
-    """All secrets below a folder that the caller may see, with those of their notes that they may read."""
-    slices = Slices()
+    """Yield all secrets under a folder that the caller may see, with their custom metadata if the caller may read
+    it.
+    """
+    yielder = Slices()
     for mount in list(req.tenant.router):
         engine = mount.engine
-        within = f"{folder}/".removeprefix(mount.point) if folder else ""
+        relative_folder = f"{folder}/".removeprefix(mount.point) if folder else ""
         if not isinstance(engine, SecretKeeper) or (folder and not f"{folder}/".startswith(mount.point)):
             continue
         storage = PrefixView(req.root, mount.prefix)
         view = _View(req, mount.point, engine, storage)
-        async for name in engine.names(storage, within, view.may_enter):
-            await slices.next()
+        async for name in engine.names(storage, relative_folder, view.may_enter):
+            await yielder.next()
             if not (view.may_list(name) or view.named(name)):
                 continue
-            notes = await engine.notes(storage, name)  # most secrets have none, and then no policy has to be asked
-            if notes and not view.may_read(engine.metadata_path(name)):
-                notes = {}
+            # Most secrets have no custom metadata, and then need no policy check.
+            metadata = await engine.notes(storage, name)
+            if metadata and not view.may_read(engine.metadata_path(name)):
+                metadata = {}
             try:
-                until = expiry(notes) if notes else None
+                expires = expiry(metadata) if metadata else None
             except ValueError:
-                until = None
-            yield _Found(mount.point + name, notes, until, view)
+                expires = None
+            yield _Found(mount.point + name, metadata, expires, view)
 
 
 class _View:
-    """What the caller may see in a mount."""
+    """Decides what the caller may see in one KV mount, and caches the decisions per folder."""
 
     def __init__(self, req: CoreRequest, point: str, engine: SecretKeeper, storage: PrefixView) -> None:
         self._req = req
@@ -133,32 +141,38 @@ class _View:
         self._storage = storage
         self.caller = FurtherRequests(req, point, stored_names=True)
         self._lists: dict[str, Decision | None] = {}  # by folder
-        self._reads: dict[str, bool | None] = {}  # by folder; None: each of its paths has to be asked about
+        self._reads: dict[str, bool | None] = {}  # by folder; None if each path needs its own check
 
     def data_path(self, path: str) -> str:
         """Return the API path at which clients read the secret with this full name."""
         return self.point + self.engine.data_path(path.removeprefix(self.point))
 
     def may_enter(self, folder: str) -> bool:
+        """Return whether the caller's policies grant anything under a folder, so that it is worth descending into."""
         paths = (self.engine.metadata_path(folder), self.engine.data_path(folder))
         return any(self._acl.grants_under(self._path(path)) for path in paths)
 
     def may_read(self, path: str) -> bool:
+        """Return whether the caller may read an API path. The result is cached if the same rules apply to the whole
+        folder.
+        """
         folder = path[: path.rfind("/") + 1]
         if folder not in self._reads:
             uniform = self._acl.is_uniform(self._path(folder))
             self._reads[folder] = self.caller.may("read", path) if uniform else None
-        known = self._reads[folder]
-        return self.caller.may("read", path) if known is None else known
+        cached = self._reads[folder]
+        return self.caller.may("read", path) if cached is None else cached
 
     async def logins(self, path: str) -> str:
-        """The user names and addresses in a secret. None are looked up for somebody who may not read them. So the time
-        does not tell whether a word is among them."""
+        """Return the usernames and addresses in a secret as ``name=value`` lines, or "" if the caller may not read it.
+
+        They are not even looked up in that case, so that timing does not reveal whether a word is among them.
+        """
         name = path.removeprefix(self.point)
         return await self.engine.logins(self._storage, name) if self.may_read(self.engine.data_path(name)) else ""
 
     def may_list(self, name: str) -> bool:
-        """Whether the caller sees a name in the list of its folder."""
+        """Return whether the caller would see a name when listing its folder."""
         folder, slash, last = name.rpartition("/")
         path = self.engine.metadata_path(folder + slash)
         if path not in self._lists:
@@ -169,38 +183,44 @@ class _View:
         return not decision.filter_path or bool(self._acl.visible(decision.filter_path, self._path(path), [last]))
 
     def named(self, name: str) -> str:
-        """The path at which the caller may read a secret, if one of their rules names exactly this path, else empty. A
-        rule with a wildcard does not tell them which secrets there are."""
+        """Return the API path at which the caller may read a secret if a policy rule names exactly that path, and ""
+        otherwise.
+
+        A wildcard rule does not count, because it does not reveal which secrets exist.
+        """
         for path in (self.engine.data_path(name), self.engine.metadata_path(name)):
             if self._acl.names(self._path(path)) and self.caller.may("read", path):
                 return path
         return ""
 
-    def _path(self, within: str) -> str:
-        return self._req.tenant.below(self._req.caller, self.point + within)
+    def _path(self, relative_path: str) -> str:
+        """Convert a path in this mount to the path that the caller's ACL is checked against."""
+        return self._req.tenant.below(self._req.caller, self.point + relative_path)
 
 
-async def _record(found: Iterable[_Found]) -> None:
-    """Request what is shown, so that the audit log has it: the lists of folders, and the notes and data of secrets."""
+async def _record(results: Iterable[_Found]) -> None:
+    """Make subrequests for everything that the results reveal, so that it is audited: folder lists, custom metadata and
+    data.
+    """
     folders: dict[tuple[str, str], tuple[_View, list[str]]] = {}
-    for each in found:
-        view, name = each.view, each.path.removeprefix(each.view.point)
+    for result in results:
+        view, name = result.view, result.path.removeprefix(result.view.point)
         folder, slash, last = name.rpartition("/")
         if not view.may_list(name):
             await view.caller.ask("read", view.named(name), handler=nothing)
         else:
             folders.setdefault((view.point, folder + slash), (view, []))[1].append(last)
-        if each.notes:
+        if result.notes:
             await view.caller.ask(
-                "read", view.engine.metadata_path(name), handler=answering({"custom_metadata": each.notes})
+                "read", view.engine.metadata_path(name), handler=answering({"custom_metadata": result.notes})
             )
-        if each.data:
-            await view.caller.ask("read", view.engine.data_path(name), handler=answering({"data": each.data}))
+        if result.data:
+            await view.caller.ask("read", view.engine.data_path(name), handler=answering({"data": result.data}))
     for (_, folder), (view, names) in folders.items():
         await view.caller.ask("list", view.engine.metadata_path(folder), handler=answering({"keys": names}))
 
 
-def _shown(each: _Found) -> dict[str, Any]:
-    parts = {"custom_metadata": each.notes, "data": each.data}
-    shown: dict[str, Any] = {name: part for name, part in parts.items() if part}
-    return shown if each.expiry is None else shown | {"expires": rfc3339(each.expiry)}
+def _shown(result: _Found) -> dict[str, Any]:
+    parts = {"custom_metadata": result.notes, "data": result.data}
+    info: dict[str, Any] = {name: part for name, part in parts.items() if part}
+    return info if result.expiry is None else info | {"expires": rfc3339(result.expiry)}

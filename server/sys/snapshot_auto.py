@@ -24,7 +24,7 @@ _TYPES = ("local", "aws-s3")
 _SECRETS = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")
 _SECRET = "aws_secret_access_key"
 _OWN = ("name", "interval", "retain", "file_prefix")
-_SHORTEST = 60  # seconds
+_SHORTEST = 60
 _MOST = 10_000
 _PREFIX = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
@@ -65,48 +65,56 @@ class SnapshotAutoRoutes(SystemRoutes):
 
     @list_("storage/raft/snapshot-auto/config", sudo=True)
     async def list_schedules(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the schedules."""
+        """List the snapshot schedules."""
         return {"keys": existing(sorted(self.server.schedules.all))}
 
     @read("storage/raft/snapshot-auto/config/{name}", sudo=True)
     async def read_schedule(self, req: CoreRequest, p: ScheduleName) -> dict[str, Any]:
-        """Show a schedule, without its credentials."""
+        """Read a snapshot schedule, without its credentials."""
         schedule = self.server.schedules.find(p.name)
-        shown = {**asdict(schedule), **schedule.options}
+        settings = {**asdict(schedule), **schedule.options}
         local = schedule.options["storage_type"] == "local"
-        other = "aws_s3_" if local else "local_"
+        unused_prefix = "aws_s3_" if local else "local_"
         return {
             key: value
-            for key, value in shown.items()
-            if key not in ("name", "options", *_SECRETS) and not key.startswith(other)
+            for key, value in settings.items()
+            if key not in ("name", "options", *_SECRETS) and not key.startswith(unused_prefix)
         }
 
     @update("storage/raft/snapshot-auto/config/{name}", sudo=True)
     async def write_schedule(self, req: CoreRequest, p: ScheduleParams) -> Response | None:
-        """Create or change a schedule, and take its first snapshot immediately. Missing settings keep their values."""
+        """Create or update a snapshot schedule, and take its first snapshot immediately. Omitted settings keep their
+        values.
+        """
         schedules = self.server.schedules
         self.server.snapshots.store  # noqa: B018  # raises where the store has no snapshots
         old = schedules.all.get(p.name)
-        had: dict[str, Any] = {**asdict(old), **old.options} if old else {}
-        values = {key: had[key] if key in had and key not in p.given else getattr(p, key) for key in p.specs}
+        previous: dict[str, Any] = {**asdict(old), **old.options} if old else {}
+        values = {key: previous[key] if key in previous and key not in p.given else getattr(p, key) for key in p.specs}
         _check(values)
-        if had.get(_SECRET) and values["aws_s3_endpoint"] != had["aws_s3_endpoint"] and _SECRET not in p.given:
+        if (
+            previous.get(_SECRET)
+            and values["aws_s3_endpoint"] != previous["aws_s3_endpoint"]
+            and _SECRET not in p.given
+        ):
             raise InvalidRequest(
                 f"aws_s3_endpoint has changed: the same request must also contain {_SECRET}, which is used there"
             )
-        own = {key: values.pop(key) for key in _OWN}
-        schedule = Schedule(**own, options=values)
-        place = schedule.target()
+        fields = {key: values.pop(key) for key in _OWN}
+        schedule = Schedule(**fields, options=values)
+        target = schedule.target()
         status = await schedules.set(req.root, schedule)
         req.on_commit(lambda: schedules.use(schedule, status))
-        others = [each.name for each in schedules.all.values() if each.name != p.name and each.shares_with(schedule)]
+        others = [
+            other.name for other in schedules.all.values() if other.name != p.name and other.shares_with(schedule)
+        ]
         warnings = []
         if others:
             warnings.append(
                 f"The schedule {others[0]} has the same place and file_prefix, so each deletes the other's snapshots: "
                 "give one of them another file_prefix."
             )
-        if isinstance(place, InFolder) and (obstacle := await asyncio.to_thread(place.obstacle)):
+        if isinstance(target, InFolder) and (obstacle := await asyncio.to_thread(target.obstacle)):
             warnings.append(f"No snapshot can be stored there now: {obstacle}.")
         return Response(warnings=warnings) if warnings else None
 
@@ -138,7 +146,7 @@ class SnapshotAutoRoutes(SystemRoutes):
 
 
 def _check(values: dict[str, Any]) -> None:
-    """Raises InvalidRequest."""
+    """Validate the settings of a schedule. Raises InvalidRequest if one is invalid."""
     if values["storage_type"] not in _TYPES:
         raise InvalidRequest(
             f"storage_type must be {' or '.join(_TYPES)}; for other S3-compatible clouds, set aws_s3_endpoint"

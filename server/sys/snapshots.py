@@ -32,9 +32,9 @@ class SnapshotRoutes(SystemRoutes):
 
     @read("storage/raft/snapshot", streams=True)
     async def save_snapshot(self, req: CoreRequest, p: NoParams) -> Response:
-        """Save a snapshot. The response is its file.
+        """Save a snapshot, and return it as the response body.
 
-        All secrets in it are encrypted. To check and restore it, send it to the same path with POST.
+        All secrets in it are encrypted. To verify and restore it, send it to the same path with POST.
         """
         meta, content = await self.server.snapshots.save()
         name = f"caveau-{meta['time'].replace(':', '').partition('.')[0].rstrip('Z')}Z.snap"

@@ -54,10 +54,10 @@ class AllDependencies(
 
 
 def _resources() -> list[type[SystemRoutes]]:
-    """The routes of all files in this folder."""
+    """Import all modules in this package, and return their route classes."""
     for module in iter_modules([str(Path(__file__).parent)]):
         import_module(f".{module.name}", __package__)
-    return [each for each in SystemRoutes.__subclasses__() if each.__module__.startswith(f"{__package__}.")]
+    return [cls for cls in SystemRoutes.__subclasses__() if cls.__module__.startswith(f"{__package__}.")]
 
 
 class System(*_resources(), SystemRoutes):  # type: ignore[misc]
@@ -65,7 +65,7 @@ class System(*_resources(), SystemRoutes):  # type: ignore[misc]
 
 
 class NamespaceSystem(System):
-    """``sys/`` outside the root namespace: only the routes that name themselves with ``in_namespaces``."""
+    """``sys/`` outside the root namespace, which has only the routes that are declared with ``in_namespaces``."""
 
     help = "The namespace itself: its mounts, policies and state."
 
@@ -75,7 +75,9 @@ class NamespaceSystem(System):
 
     @classmethod
     def match(cls, op: str, path: str) -> tuple[Route, dict[str, str]]:
-        """Like ``Engine.match``. Raises InvalidRequest for a path that only the root namespace has."""
+        """Find the route for a request, like ``Engine.match``. Raises InvalidRequest for a path that only the root
+        namespace has.
+        """
         try:
             return super().match(op, path)
         except (UnsupportedPath, UnsupportedOperation):
@@ -85,4 +87,5 @@ class NamespaceSystem(System):
 
 
 def build(context: Context, server: AllDependencies) -> System:
+    """Create the ``sys/`` engine for the namespace of ``context``."""
     return (NamespaceSystem if context.namespace else System)(context, server)

@@ -18,5 +18,5 @@ class ToolRoutes(SystemRoutes):
         "tools/random[/{urlbytes}]", "tools/random/{source}/{urlbytes}", writes=False, in_namespaces=True, node="any"
     )
     async def random(self, req: CoreRequest, p: RandomParams) -> Response:
-        """Return random bytes, from a certain source of entropy if the path names one."""
+        """Generate random bytes, from the entropy source in the path if it names one."""
         return random_bytes(p)

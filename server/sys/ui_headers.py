@@ -44,19 +44,19 @@ class UiHeaderRoutes(SystemRoutes):
 
     @list_("config/ui/headers", sudo=True, node="any")
     async def list_ui_headers(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the headers."""
+        """List the custom UI response headers."""
         headers = existing(await load_ui_headers(req.root))
         return {"keys": sorted(headers)}
 
     @read("config/ui/headers/{header}", sudo=True, node="any")
     async def read_ui_header(self, req: CoreRequest, p: HeaderReadParams) -> dict[str, Any]:
-        """Show a header."""
+        """Read a custom UI response header."""
         values = existing((await load_ui_headers(req.root)).get(p.header))
         return {"values": values} if p.multivalue else {"value": values[0]}
 
     @update("config/ui/headers/{header}", sudo=True)
     async def write_ui_header(self, req: CoreRequest, p: HeaderParams) -> Response:
-        """Set a header."""
+        """Set a custom UI response header."""
         name = p.header
         if not p.values:
             raise InvalidRequest("header and values must be specified")
@@ -74,7 +74,7 @@ class UiHeaderRoutes(SystemRoutes):
 
     @delete("config/ui/headers/{header}", sudo=True)
     async def delete_ui_header(self, req: CoreRequest, p: HeaderName) -> None:
-        """Delete a header."""
+        """Delete a custom UI response header."""
         headers = await load_ui_headers(req.root)
         if headers.pop(p.header, None) is not None:
             self._put_ui_headers(req, headers)
@@ -85,15 +85,18 @@ class UiHeaderRoutes(SystemRoutes):
 
 
 async def load_ui_headers(view: ReadView) -> dict[str, list[str]]:
-    """The stored headers: values by name."""
+    """Load the custom UI headers from storage, as lists of values by name."""
     headers: dict[str, list[str]] = orjson.loads(await view.get(UI_HEADERS_KEY) or b"{}")
     return headers
 
 
 async def load_sent_headers(view: ReadView, before: Mapping[str, str]) -> Mapping[str, str]:
+    """Load the custom UI headers from storage in the form in which they are sent. ``before``, the previous value, is
+    unused.
+    """
     return _as_sent(await load_ui_headers(view))
 
 
 def _as_sent(headers: Mapping[str, list[str]]) -> dict[str, str]:
-    """The headers in the form for responses, with all values of a header in one line (RFC 9110, section 5.3)."""
+    """Join the values of each header into one line, as they are sent in responses (RFC 9110, section 5.3)."""
     return {name: ", ".join(values) for name, values in headers.items()}

@@ -1,5 +1,7 @@
-"""Numbers of tokens, entities and what engines count. They are updated periodically, since counting reads through the
-store."""
+"""Usage gauges: counts of tokens, entities and leases, and the gauges of engines.
+
+They are updated periodically, because counting scans the store.
+"""
 
 from __future__ import annotations
 
@@ -26,42 +28,44 @@ _TIME = "%Y-%m-%d %H:%M:%S +0000 UTC"
 
 
 def period(text: str) -> float:
-    """``usage_gauge_period`` in seconds; 0 for ``none``."""
+    """Parse ``usage_gauge_period`` into seconds. Returns 0 for ``none``."""
     return 0.0 if text in ("", "none") else parse_duration(text)
 
 
 async def measure(namespaces: Namespaces | None) -> list[Value]:
-    """Numbers of tokens and entities by namespace, of leases by expiry time, and the gauges of engines; nothing if the
-    server is sealed. Covers at most ``maximum_gauge_cardinality`` namespaces."""
+    """Collect token and entity counts by namespace, lease counts by expiry time, and the gauges of engines.
+
+    Returns nothing if the server is sealed. Covers at most ``maximum_gauge_cardinality`` namespaces.
+    """
     if namespaces is None:
         return []
-    found, entities = [], 0
-    shown = [ROOT, *namespaces.live.values()][: namespaces.current.config.telemetry.maximum_gauge_cardinality]
+    values, entities = [], 0
+    covered = [ROOT, *namespaces.live.values()][: namespaces.current.config.telemetry.maximum_gauge_cardinality]
     cluster = namespaces.current.cluster["cluster_name"]
-    for namespace in shown:
+    for namespace in covered:
         labels = {"cluster": cluster, "namespace": namespace.path or "root"}
-        found.append(value("token.count", await count(namespaces.store, f"{namespace.prefix}sys/token/id/"), **labels))
-        here = await count(namespaces.store, f"{namespace.prefix}identity/entity/")
-        found.append(value("identity.entity.count", here, **labels))
-        entities += here
-    for each in namespaces.tenants()[: len(shown)]:
-        for mount in each.router:
-            found += await mount.engine.usage(PrefixView(each.store, mount.prefix))
-    found += await _expirations(namespaces)
-    return [*found, value("identity.num_entities", entities)]
+        values.append(value("token.count", await count(namespaces.store, f"{namespace.prefix}sys/token/id/"), **labels))
+        entity_count = await count(namespaces.store, f"{namespace.prefix}identity/entity/")
+        values.append(value("identity.entity.count", entity_count, **labels))
+        entities += entity_count
+    for tenant in namespaces.tenants()[: len(covered)]:
+        for mount in tenant.router:
+            values += await mount.engine.usage(PrefixView(tenant.store, mount.prefix))
+    values += await _expirations(namespaces)
+    return [*values, value("identity.num_entities", entities)]
 
 
 async def _expirations(namespaces: Namespaces) -> list[Value]:
-    """How many leases and tokens expire at which time, rounded to the nearest multiple of ``lease_metrics_epsilon``."""
+    """Count the leases and tokens by expiry time, rounded to the nearest multiple of ``lease_metrics_epsilon``."""
     telemetry = namespaces.current.config.telemetry
     step, labelled = telemetry.lease_metrics_epsilon, telemetry.add_lease_metrics_namespace_labels
-    ahead = step * telemetry.num_lease_metrics_buckets
-    if not ahead:
+    horizon = step * telemetry.num_lease_metrics_buckets
+    if not horizon:
         return []
     counts = Counter[tuple[float, str]]()
-    async for namespace, when in namespaces.expirations(namespaces.clock.time() + ahead):
+    async for namespace, when in namespaces.expirations(namespaces.clock.time() + horizon):
         counts[(when + step / 2) // step * step, namespace.path or "root" if labelled else ""] += 1
-    found = []
+    values = []
     for (when, path), number in counts.most_common(telemetry.maximum_gauge_cardinality):
         labels = {
             "cluster": namespaces.current.cluster["cluster_name"],
@@ -69,18 +73,18 @@ async def _expirations(namespaces: Namespaces) -> list[Value]:
         }
         if labelled:
             labels["namespace"] = path
-        found.append(value("expire.leases.by_expiration", number, **labels))
-    return found
+        values.append(value("expire.leases.by_expiration", number, **labels))
+    return values
 
 
 async def watch(metrics: Metrics, current_namespaces: Callable[[], Namespaces | None], seconds: float) -> None:
     """Update the usage gauges every ``seconds``. ``current_namespaces`` returns None while the server is sealed."""
-    known: list[Value] = []
-    metrics.gauges("usage", lambda: known if current_namespaces() is not None else ())
+    latest: list[Value] = []
+    metrics.gauges("usage", lambda: latest if current_namespaces() is not None else ())
     while True:
         await asyncio.sleep(seconds)
         try:
-            known = await measure(current_namespaces())
+            latest = await measure(current_namespaces())
         except CaveauError as error:  # the server is being sealed, or the store is unavailable
             _log.debug("tokens and entities were not counted: %s", error)
         except Exception:

@@ -1,4 +1,4 @@
-"""``sys/events/webhooks``: events are posted to other servers."""
+"""``sys/events/webhooks``: webhooks, which post events to other servers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ..webhooks.webhook import Webhook
 from ..webhooks.webhooks import Webhooks, stored
 from .base import CommonDependencies, SystemRoutes
 
-_MOST: Final = 100  # webhooks in a namespace
+_MOST: Final = 100  # per namespace
 _ID_LENGTH: Final = 12
 
 
@@ -51,22 +51,23 @@ class WebhookRoutes(SystemRoutes):
 
     @read("events/webhooks/{name}", in_namespaces=True)
     async def read_webhook(self, req: CoreRequest, p: WebhookName) -> Response:
-        """Show a webhook without its secret, its owner, and how it works."""
+        """Read a webhook's settings (without its secret), its owner and its delivery status."""
         delivery = self._webhooks.delivery(req.tenant.namespace, p.name)
         webhook = delivery.webhook
-        shown = {**webhook.wire(), **delivery.describe(), "owner": await described(req.tenant, webhook)}
+        data = {**webhook.wire(), **delivery.describe(), "owner": await described(req.tenant, webhook)}
         problem = await objection(req.tenant, webhook)
-        return Response(shown, warnings=[problem] if problem else [])
+        return Response(data, warnings=[problem] if problem else [])
 
     async def webhook_exists(self, req: CoreRequest, p: WebhookName) -> Webhook | None:
         return await stored(req.tenant.namespace).get(req.root, p.name)
 
     @update("events/webhooks/{name}", exists="webhook_exists", in_namespaces=True)
     async def write_webhook(self, req: CoreRequest, p: WebhookParams) -> Response:
-        """Create or change a webhook. Settings that are missing stay as they are.
+        """Create or update a webhook. Omitted settings keep their values.
 
-        It gets the events that its owner may see, also after the end of the owner's token. The owner is who has created
-        it, or has taken it over since. Others need sudo to change more than whether it is enabled.
+        A webhook receives the events that its owner may see, even after the owner's token has expired or been revoked.
+        The owner is the user who created it or who last set take_over. Other users need sudo to change anything but
+        whether it is enabled.
         """
         webhooks, namespace, old = self._webhooks, req.tenant.namespace, req.existing
         if old is None and len(await stored(namespace).names(req.root)) >= _MOST:
@@ -89,8 +90,8 @@ class WebhookRoutes(SystemRoutes):
         warnings = []
         if old is None or webhook.url != old.url:
             webhook = replace(webhook, id=random_id(_ID_LENGTH))
-            if old is not None and (waiting := webhooks.delivery(namespace, p.name).pending):
-                warnings.append(f"events that waited for the old url, and were deleted: {waiting}")
+            if old is not None and (pending := webhooks.delivery(namespace, p.name).pending):
+                warnings.append(f"events that waited for the old url, and were deleted: {pending}")
         new = not webhook.secret
         if new:
             webhook = webhook.with_new_secret()
@@ -100,8 +101,8 @@ class WebhookRoutes(SystemRoutes):
             warnings.append("url has no TLS: others on the network can read the events")
         if problem := await objection(req.tenant, webhook):
             warnings.append(f"{problem}; take_over=true makes you the owner")
-        shown = {"owner": await described(req.tenant, webhook)} | ({"secret": webhook.secret} if new else {})
-        return Response(shown, warnings=warnings)
+        data = {"owner": await described(req.tenant, webhook)} | ({"secret": webhook.secret} if new else {})
+        return Response(data, warnings=warnings)
 
     @delete("events/webhooks/{name}", in_namespaces=True, loses="details")
     async def delete_webhook(self, req: CoreRequest, p: WebhookName) -> None:
@@ -113,8 +114,10 @@ class WebhookRoutes(SystemRoutes):
 
 
 async def _check_right(req: CoreRequest, webhook: Webhook) -> None:
-    """Raise PermissionDenied unless the caller may change what the webhook sends, and where to. Otherwise, all who may
-    write webhooks could have the events of others sent to a server of their own."""
+    """Raise PermissionDenied unless the caller owns the webhook or has sudo.
+
+    Otherwise, anyone who may write webhooks could redirect another user's events to their own server.
+    """
     if not await owns(req.tenant, webhook, req.caller) and not uses_sudo(req):
         raise PermissionDenied(
             hint="this webhook gets the events that somebody else may see: write take_over=true to become its owner, "

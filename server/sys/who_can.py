@@ -35,12 +35,12 @@ from .explain import located
 _FOLDERS: Final[Mapping[str, str]] = {
     "entity": "identity/entity/name", "group": "identity/group/name", "token": "auth/token/accessors",
 }  # fmt: skip
-"""Where clients list the holders of these kinds. Each other kind is the path itself."""
+"""The API path that lists the holders of each kind. Any other kind is itself such a path."""
 _OF_GITHUB: Final = ("map/teams", "map/users")
 _POLICIES: Final = ("token_policies", "policies", "value")
-"""The fields in which auth methods show the policies of a role."""
+"""The response fields in which auth methods return the policies of a role."""
 _MOST: Final = 10_000
-_BARRED: Final = 20  # of those to whom a rule does not apply
+_BARRED: Final = 20  # warnings about holders whom a template value excludes from a rule
 
 
 class WhoCanParams(Params):
@@ -52,10 +52,10 @@ class WhoCanParams(Params):
 class WhoCanRoutes(SystemRoutes):
     @read("internal/acl/who-can", sudo=True, in_namespaces=True, node="any")
     async def who_can(self, req: CoreRequest, p: WhoCanParams) -> Response:
-        """Show who may perform an operation on a path, and by which policies.
+        """List who may perform an operation on a path, and through which policies.
 
-        The answer has entities, roles of auth methods, and tokens that were not issued by a login. For a policy, it
-        also has groups.
+        The response contains entities, auth method roles, and tokens that were not issued by a login. When querying by
+        policy, it also contains groups.
         """
         if p.policy:
             return await _who_has(req, p)
@@ -63,52 +63,65 @@ class WhoCanRoutes(SystemRoutes):
             raise InvalidRequest(f"operation must be one of {', '.join(sorted(OPERATIONS))}")
         if not p.path.strip("/"):
             raise InvalidRequest("path must be supplied")
-        there, within = await located(req, p.path.lstrip("/"))
-        within = _api_path(there, p.operation, within)
-        resolved = await resolve(there.router, req.root, p.operation, within)
-        full = there.namespace.path + resolved.path
-        here = req.tenant.namespace
-        shown: dict[str, Any] = {"operation": p.operation, "path": full.removeprefix(here.path)}
+        target, relative_path = await located(req, p.path.lstrip("/"))
+        relative_path = _api_path(target, p.operation, relative_path)
+        resolved = await resolve(target.router, req.root, p.operation, relative_path)
+        full_path = target.namespace.path + resolved.path
+        current = req.tenant.namespace
+        data: dict[str, Any] = {"operation": p.operation, "path": full_path.removeprefix(current.path)}
         if not resolved.needs_token:
-            return Response(shown | {"holders": []}, warnings=["Everybody can do this, even without a token."])
-        # the tokens of these namespaces reach the path
-        above = [each for each in reversed(req.tenant.namespaces.above(there.namespace)) if here.holds(each)]
-        tenants = [await req.tenant.namespaces.tenant(each) for each in above]
-        granted = _granted(tenants, full, p.operation, resolved)
-        return await _answer(req, shown, granted, "can do this")
+            return Response(data | {"holders": []}, warnings=["Everybody can do this, even without a token."])
+        # Tokens of these namespaces can reach the path.
+        ancestors = [
+            namespace
+            for namespace in reversed(req.tenant.namespaces.above(target.namespace))
+            if current.holds(namespace)
+        ]
+        tenants = [await req.tenant.namespaces.tenant(namespace) for namespace in ancestors]
+        granted = _granted(tenants, full_path, p.operation, resolved)
+        return await _answer(req, data, granted, "can do this")
 
 
 async def _who_has(req: CoreRequest, p: WhoCanParams) -> Response:
+    """Build the response that lists the holders of a policy."""
     if p.path:
         raise InvalidRequest("supply either path or policy")
     policy, holders = p.policy.strip().lower(), _holders(req.tenant, _groups)
-    found = (_shown(req.tenant, each) | {"policies": [policy]} async for each in holders if policy in each.policies)
-    return await _answer(req, {"policy": policy}, found, "have this policy")
+    matching = (
+        _shown(req.tenant, holder) | {"policies": [policy]} async for holder in holders if policy in holder.policies
+    )
+    return await _answer(req, {"policy": policy}, matching, "have this policy")
 
 
 async def _answer(
-    req: CoreRequest, shown: Mapping[str, Any], holders: AsyncIterator[dict[str, Any]], what: str
+    req: CoreRequest, data: Mapping[str, Any], holders: AsyncIterator[dict[str, Any]], phrase: str
 ) -> Response:
-    """``shown`` with those whom the caller may list. ``holders`` without ``policies`` are warnings: see `_granted`."""
-    found, barred, warnings = list[dict[str, Any]](), list[dict[str, Any]](), list[str]()
-    async for each in holders:
-        if each["policies"]:
-            found.append(each)
-        elif len(barred) < _BARRED:
-            barred.append(each)
-        if len(found) == _MOST:
+    """Build a response from ``data`` and those ``holders`` that the caller may list.
+
+    Holders without ``policies`` become warnings (see ``_holders_with_access``). ``phrase`` completes the warning that
+    counts the hidden holders.
+    """
+    allowed, excluded, warnings = list[dict[str, Any]](), list[dict[str, Any]](), list[str]()
+    async for holder in holders:
+        if holder["policies"]:
+            allowed.append(holder)
+        elif len(excluded) < _BARRED:
+            excluded.append(holder)
+        if len(allowed) == _MOST:
             warnings = [f"There are more than {_MOST}."]
             break
-    known = await _known(req, found)
-    if hidden := len(found) - len(known):
-        warnings.append(f"{hidden} more {what}, but you may not list them.")
-    warnings += [f"Not {each['kind']} {each['name']}: {each['why']}" for each in await _known(req, barred)]
-    return Response({**shown, "holders": known}, warnings=warnings)
+    visible = await _known(req, allowed)
+    if hidden := len(allowed) - len(visible):
+        warnings.append(f"{hidden} more {phrase}, but you may not list them.")
+    warnings += [f"Not {holder['kind']} {holder['name']}: {holder['why']}" for holder in await _known(req, excluded)]
+    return Response({**data, "holders": visible}, warnings=warnings)
 
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """What an entity can read. ``acls`` has one ACL for each set of policies that its tokens and logins have."""
+    """The effective read access of an entity. ``acls`` has one ACL for each set of policies that its tokens and logins
+    have.
+    """
 
     tenant: Tenant
     acls: tuple[ACL, ...]
@@ -137,15 +150,21 @@ class Reader:
         return any(acl.decide("read", resolved.path, resolved.route, names=resolved.names).allowed for acl in self.acls)
 
     def reaches_child_namespaces(self) -> bool:
-        own = self.tenant.namespace
-        children = [child.path.removeprefix(own.path) for child in self.tenant.namespaces.below(own, deep=False)]
+        """Return whether the entity has permissions in any child namespace."""
+        current = self.tenant.namespace
+        children = [
+            child.path.removeprefix(current.path) for child in self.tenant.namespaces.below(current, deep=False)
+        ]
         return any(acl.grants_under(path) for acl in self.acls for path in children if path)
 
 
 @dataclass(frozen=True, slots=True)
 class _Holder:
-    """``kind``: entity, group, token, or the folder of a role, such as ``auth/userpass/users``. ``name``: for a token,
-    its accessor. ``policies``: the names, with those of its entity and groups."""
+    """An entity, group, token or auth method role that has policies.
+
+    ``kind`` is entity, group, token, or the folder of a role, such as ``auth/userpass/users``. The ``name`` of a token
+    is its accessor. ``policies`` includes those of the holder's entity and groups.
+    """
 
     kind: str
     name: str
@@ -154,6 +173,9 @@ class _Holder:
 
 
 async def _entities(tenant: Tenant) -> AsyncIterator[_Holder]:
+    """Yield the enabled entities of a namespace, with the ACL that the default policy and their identity policies
+    give.
+    """
     async for _, entity in tenant.identity.entities.items(tenant.store):
         profile = await tenant.identity.profile(tenant.store, entity.id)
         if profile is not None and not entity.disabled:
@@ -162,38 +184,40 @@ async def _entities(tenant: Tenant) -> AsyncIterator[_Holder]:
 
 
 async def _groups(tenant: Tenant) -> AsyncIterator[_Holder]:
-    """The groups. Their members are among the entities, too."""
+    """Yield the groups of a namespace. Their members are reported separately, as entities."""
     async for _, group in tenant.identity.groups.items(tenant.store):
         yield _Holder("group", group.name, group.policies, await tenant.policies.acl(tenant.store, group.policies))
 
 
 async def _roles(tenant: Tenant) -> AsyncIterator[_Holder]:
-    """The roles, users and groups of all auth methods. Whoever logs in with one gets its policies.
+    """Yield the roles, users and groups of all auth methods, whose policies a login receives.
 
-    Users who have logged in already have an entity, from which the templates of policies take their values.
+    Users who have logged in before have an entity, which provides the values for policy templates.
     """
-    slices = Slices()
-    for mount in [each for each in tenant.router if each.entry.table == "auth" and each.entry.type != "token"]:
+    yielder = Slices()
+    for mount in [
+        candidate for candidate in tenant.router if candidate.entry.table == "auth" and candidate.entry.type != "token"
+    ]:
         for folder in _folders(mount):
             try:
                 names = (await mount.ask(tenant.store, "list", folder)).data["keys"]
-            except CaveauError:  # there are none
+            except CaveauError:  # the folder is empty
                 continue
             for name in names:
                 role = (await mount.ask(tenant.store, "read", f"{folder}/{name}")).data or {}
-                of_users = folder.rpartition("/")[2] == "users"
-                profile = await tenant.identity.owner(tenant.store, mount.entry.accessor, name) if of_users else None
-                own = _policies(role)
-                acl = await tenant.policies.acl(tenant.store, own, profile)
-                yield _Holder(mount.point + folder, name, own + (profile.policies if profile else ()), acl)
-                await slices.next()
+                is_user = folder.rpartition("/")[2] == "users"
+                profile = await tenant.identity.owner(tenant.store, mount.entry.accessor, name) if is_user else None
+                policies = _policies(role)
+                acl = await tenant.policies.acl(tenant.store, policies, profile)
+                yield _Holder(mount.point + folder, name, policies + (profile.policies if profile else ()), acl)
+                await yielder.next()
 
 
 async def _tokens(tenant: Tenant) -> AsyncIterator[_Holder]:
-    """The tokens that no login has issued."""
-    slices = Slices()
+    """Yield the tokens that were not issued by a login and have no entity."""
+    yielder = Slices()
     for accessor in await tenant.tokens.accessors(tenant.store, tenant.namespace):
-        await slices.next()
+        await yielder.next()
         token = await tenant.tokens.by_accessor(tenant.store, accessor)
         if token is not None and token.path.startswith("auth/token/") and not token.entity_id:
             try:
@@ -204,67 +228,81 @@ async def _tokens(tenant: Tenant) -> AsyncIterator[_Holder]:
 
 
 def _folders(mount: Mount) -> Iterable[str]:
-    """Where an auth method has roles: the folders that can be listed, and whose entries can be read by name."""
+    """Return the folders in which an auth method keeps roles: those that can be listed, and whose entries can be read
+    by name.
+    """
     if mount.entry.type == "github":
         return _OF_GITHUB
-    listed = {re.sub(r"\[?/.*", "", each) for each in mount.engine.templates(lambda route: route.op == "list")}
-    named = {each.partition("/{")[0] for each in mount.engine.templates(lambda route: route.op == "read")}
-    return sorted(listed & named)
+    listable = {
+        re.sub(r"\[?/.*", "", template) for template in mount.engine.templates(lambda route: route.op == "list")
+    }
+    readable = {template.partition("/{")[0] for template in mount.engine.templates(lambda route: route.op == "read")}
+    return sorted(listable & readable)
 
 
 def _policies(role: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the normalized policy names of an auth method role, including default unless the role excludes it."""
     names = next((role[field] for field in _POLICIES if role.get(field)), ())
     names = names.split(",") if isinstance(names, str) else names
     return normalise(names, default=not role.get("token_no_default_policy"))
 
 
-async def _holders(tenant: Tenant, *more: Callable[[Tenant], AsyncIterator[_Holder]]) -> AsyncIterator[_Holder]:
-    for source in (_entities, *more, _roles, _tokens):
-        async for each in source(tenant):
-            yield each
+async def _holders(
+    tenant: Tenant, *extra_sources: Callable[[Tenant], AsyncIterator[_Holder]]
+) -> AsyncIterator[_Holder]:
+    """Yield the entities, roles and tokens of a namespace, and the holders from ``extra_sources``."""
+    for source in (_entities, *extra_sources, _roles, _tokens):
+        async for holder in source(tenant):
+            yield holder
 
 
-def _shown(tenant: Tenant, each: _Holder) -> dict[str, Any]:
-    return {"kind": each.kind, "name": each.name, "namespace": tenant.namespace.path}
+def _shown(tenant: Tenant, holder: _Holder) -> dict[str, Any]:
+    return {"kind": holder.kind, "name": holder.name, "namespace": tenant.namespace.path}
 
 
 async def _granted(
-    tenants: list[Tenant], full: str, operation: str, resolved: ResolvedPath
+    tenants: list[Tenant], full_path: str, operation: str, resolved: ResolvedPath
 ) -> AsyncIterator[dict[str, Any]]:
-    """Everybody in these namespaces whose policies allow an operation on a path, which includes its namespace. Also
-    those whose policies would allow it but for the value of a template. They have no ``policies``, but ``why``."""
+    """Yield the holders in these namespaces whose policies allow an operation on ``full_path``, which includes its
+    namespace.
+
+    Also yields those whose policies would allow it if not for a template value. They have empty ``policies``, and a
+    reason in ``why``.
+    """
     for tenant in tenants:
-        path = full.removeprefix(tenant.namespace.path)
-        async for each in _holders(tenant):
-            decision = each.acl.decide(operation, path, resolved.route, names=resolved.names)
+        path = full_path.removeprefix(tenant.namespace.path)
+        async for holder in _holders(tenant):
+            decision = holder.acl.decide(operation, path, resolved.route, names=resolved.names)
             if decision.allowed and decision.policies:
-                yield _shown(tenant, each) | {"policies": sorted(decision.policies)}
-            elif barred := each.acl.barred_rule(operation, path):
-                yield _shown(tenant, each) | {"policies": [], "why": barred.told()}
+                yield _shown(tenant, holder) | {"policies": sorted(decision.policies)}
+            elif barred := holder.acl.barred_rule(operation, path):
+                yield _shown(tenant, holder) | {"policies": [], "why": barred.told()}
 
 
-async def _known(req: CoreRequest, found: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Those whom the caller may also list where they are."""
-    caller, own = FurtherRequests(req), req.tenant.namespace.path
+async def _known(req: CoreRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return the entries that the caller could also find by listing their folders."""
+    subrequests, current_path = FurtherRequests(req), req.tenant.namespace.path
     folders: dict[str, list[dict[str, Any]]] = {}
-    for each in found:
-        folder = each["namespace"].removeprefix(own) + _FOLDERS.get(each["kind"], each["kind"])
-        folders.setdefault(folder, []).append(each)
-    known = list[dict[str, Any]]()
+    for entry in entries:
+        folder = entry["namespace"].removeprefix(current_path) + _FOLDERS.get(entry["kind"], entry["kind"])
+        folders.setdefault(folder, []).append(entry)
+    visible = list[dict[str, Any]]()
     for folder, holders in folders.items():
         with suppress(PermissionDenied):
-            names = {"keys": [each["name"] for each in holders]}
-            shown = set((await caller.ask("list", folder + "/", handler=answering(names))).data["keys"])
-            known += [each for each in holders if each["name"] in shown]
-    return known
+            names = {"keys": [entry["name"] for entry in holders]}
+            listed = set((await subrequests.ask("list", folder + "/", handler=answering(names))).data["keys"])
+            visible += [entry for entry in holders if entry["name"] in listed]
+    return visible
 
 
 def _api_path(tenant: Tenant, operation: str, path: str) -> str:
-    """The path of the API for a secret that is named as in ``caveau kv get``."""
-    found = tenant.router.match(path)
-    if found is None or not isinstance(found[0].engine, SecretKeeper):
+    """Convert a KV path, as ``caveau kv get`` takes it, to the API path for an operation. Other paths are returned
+    unchanged.
+    """
+    match = tenant.router.match(path)
+    if match is None or not isinstance(match[0].engine, SecretKeeper):
         return path
-    (mount, name), engine = found, found[0].engine
+    (mount, name), engine = match, match[0].engine
     if not name or name.partition("/")[0] in engine.first_segments():
         return path
     return mount.point + (engine.metadata_path(name) if operation in ("list", "scan") else engine.data_path(name))

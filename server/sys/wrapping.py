@@ -1,4 +1,4 @@
-"""``sys/wrapping``: stores responses that can be fetched once."""
+"""``sys/wrapping``: response wrapping, which stores a response behind a single-use token."""
 
 from __future__ import annotations
 
@@ -31,31 +31,31 @@ class WrappingRoutes(SystemRoutes):
     @read("wrapping/lookup", auth=False, in_namespaces=True, node="any")
     @update("wrapping/lookup", auth=False, writes=False, in_namespaces=True, node="any")
     async def lookup(self, req: CoreRequest, p: WrappedToken) -> dict[str, Any]:
-        """Show when, and by which path, a wrapping token was created. This does not use it up."""
+        """Read when and through which path a wrapping token was created, without consuming it."""
         token = wrapping.token_of(req.incoming)
         entry = await req.tenant.tokens.lookup(req.root, token)
         if entry is not None and entry.policies == (wrapping.CONTROL_POLICY,):
-            path, made, ttl = entry.path, entry.creation_time, entry.creation_ttl
+            path, created, ttl = entry.path, entry.creation_time, entry.creation_ttl
         else:
-            _, kept = await wrapping.look_up(req.tenant, req.root, token)
-            path, made, ttl = kept.creation_path, kept.creation_time, kept.creation_ttl
-        return {"creation_path": path, "creation_time": rfc3339(made), "creation_ttl": ttl}
+            _, wrapped = await wrapping.look_up(req.tenant, req.root, token)
+            path, created, ttl = wrapped.creation_path, wrapped.creation_time, wrapped.creation_ttl
+        return {"creation_path": path, "creation_time": rfc3339(created), "creation_ttl": ttl}
 
     @update("wrapping/unwrap", in_namespaces=True)
     async def unwrap(self, req: CoreRequest, p: WrappedToken) -> Response:
-        """Return the wrapped response, and use up the token."""
+        """Return the wrapped response, and consume the wrapping token."""
         token = wrapping.token_of(req.incoming)
         is_caller = token == req.incoming.token
-        waiting = req.caller if is_caller else await req.tenant.tokens.lookup(req.root, token)
-        if waiting is not None and waiting.policies == (wrapping.CONTROL_POLICY,):
-            return await control_group.release(req, waiting)
+        token_entry = req.caller if is_caller else await req.tenant.tokens.lookup(req.root, token)
+        if token_entry is not None and token_entry.policies == (wrapping.CONTROL_POLICY,):
+            return await control_group.release(req, token_entry)
         if is_caller:  # its only use is already counted, so it is revoked after this request
             if req.caller.policies != (wrapping.WRAPPING_POLICY,):
                 raise InvalidRequest("wrapping token is not valid or does not exist")
             return await wrapping.unwrapped(req, await wrapping.contents(req.root, req.caller))
-        entry, kept = await wrapping.look_up(req.tenant, req.root, token)
+        entry, wrapped = await wrapping.look_up(req.tenant, req.root, token)
         await req.tenant.tokens.trees.revoke(req.root, entry.key)
-        return await wrapping.unwrapped(req, kept)
+        return await wrapping.unwrapped(req, wrapped)
 
     @update("wrapping/rewrap", in_namespaces=True)
     async def rewrap(self, req: CoreRequest, p: WrappedToken) -> Response:

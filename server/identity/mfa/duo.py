@@ -1,4 +1,4 @@
-"""Duo, with version 2 of the Auth API (https://duo.com/docs/authapi)."""
+"""The Duo MFA client, which uses version 2 of the Auth API (https://duo.com/docs/authapi)."""
 
 from __future__ import annotations
 
@@ -20,23 +20,25 @@ def encoded(params: Mapping[str, str]) -> str:
 
 
 def authorization(settings: DuoSettings, date: str, method: str, path: str, params: Mapping[str, str]) -> str:
-    """The Authorization header: an HMAC-SHA1 of the lines of the request, as defined by the API."""
+    """Return the Authorization header for a Duo request, which contains an HMAC-SHA1 of the canonical request."""
     lines = (date, method, settings.api_hostname.lower(), path, encoded(params))
     signature = hmac.new(settings.secret_key.encode(), "\n".join(lines).encode(), "sha1").hexdigest()
     return "Basic " + base64.b64encode(f"{settings.integration_key}:{signature}".encode()).decode()
 
 
 async def confirm(settings: DuoSettings, user: str, passcode: str, address: str) -> None:
-    """Verify a passcode, or let the user confirm a push. Raises Refused."""
+    """Verify a passcode, or send a push notification and wait for approval. Raises MfaFailed if the user is not
+    authenticated.
+    """
     if settings.use_passcode and not passcode:
         raise Refused("failed to get passcode")
     params = {"username": user, "ipaddr": address}
-    known = await _post(settings, "/auth/v2/preauth", params)
-    if known.get("result") == "allow":  # this user has a bypass in Duo
+    preauth = await _post(settings, "/auth/v2/preauth", params)
+    if preauth.get("result") == "allow":  # this user has a bypass in Duo
         return
-    if known.get("result") == "enroll":
+    if preauth.get("result") == "enroll":
         raise Refused("the user is not enrolled in Duo")
-    if known.get("result") != "auth":
+    if preauth.get("result") != "auth":
         raise Refused("Duo denies access")
     if settings.use_passcode:
         params |= {"factor": "passcode", "passcode": passcode}
@@ -44,14 +46,15 @@ async def confirm(settings: DuoSettings, user: str, passcode: str, address: str)
         params |= {"factor": "push", "device": "auto"}
         if settings.push_info:
             params["pushinfo"] = settings.push_info
-    answer = await _post(settings, "/auth/v2/auth", params, PUSH_SECONDS)
-    if answer.get("result") != "allow":
+    response = await _post(settings, "/auth/v2/auth", params, PUSH_SECONDS)
+    if response.get("result") != "allow":
         raise Refused("Duo denies access")
 
 
 async def _post(
-    settings: DuoSettings, path: str, params: Mapping[str, str], seconds: float = ANSWER_SECONDS
+    settings: DuoSettings, path: str, params: Mapping[str, str], timeout_seconds: float = ANSWER_SECONDS
 ) -> dict[str, Any]:
+    """Send a signed request to Duo and return its ``response`` object. Raises MfaFailed if the call fails."""
     date = email.utils.formatdate()
     headers = {
         "Date": date,
@@ -59,12 +62,12 @@ async def _post(
         "Content-Type": "application/x-www-form-urlencoded",
     }
     url = f"https://{settings.api_hostname}{path}"
-    status, raw = await call("POST", url, headers=headers, body=encoded(params).encode(), seconds=seconds)
+    status, raw = await call("POST", url, headers=headers, body=encoded(params).encode(), seconds=timeout_seconds)
     try:
-        answer = jsontext.loads(raw)
-        if status != 200 or answer["stat"] != "OK" or not isinstance(answer["response"], dict):
+        body = jsontext.loads(raw)
+        if status != 200 or body["stat"] != "OK" or not isinstance(body["response"], dict):
             raise ValueError
     except (ValueError, KeyError, TypeError):
         raise Refused(f"Duo answered with an error: status {status}") from None
-    found: dict[str, Any] = answer["response"]
-    return found
+    response: dict[str, Any] = body["response"]
+    return response

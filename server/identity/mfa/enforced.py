@@ -1,4 +1,4 @@
-"""Determines which logins need a second factor. Most servers have none, and do not load the rest of login MFA."""
+"""Determines which logins require MFA. Most servers have no enforcements, and never import the rest of login MFA."""
 
 from __future__ import annotations
 
@@ -20,67 +20,76 @@ if TYPE_CHECKING:
 
 
 class Enforced:
-    """Login MFA for all namespaces. ``above`` returns one with its parents. ``enforced`` has the enforcements of the
-    loaded namespaces; it is empty on most servers."""
+    """The login enforcements of all loaded namespaces, cached in ``enforcements``, which is empty on most servers.
+
+    ``ancestors`` returns a namespace followed by its ancestors.
+    """
 
     def __init__(self, above: Callable[[Namespace], list[Namespace]], view: ReadView, clock: Clock) -> None:
         self._above, self._view, self._clock = above, view, clock
-        self.enforced: dict[tuple[str, str], tuple[Namespace, Enforcement]] = {}  # by id of the namespace, and name
+        self.enforced: dict[tuple[str, str], tuple[Namespace, Enforcement]] = {}  # keyed by namespace ID and name
         self._loaded: set[str] = set()
         self._loading = asyncio.Lock()
 
     @cached_property
     def logins(self) -> LoginMfa:
+        """The manager of logins that await MFA validation, imported on first use."""
         from .login import LoginMfa
 
         return LoginMfa(self, self._clock)
 
     async def load(self, namespace: Namespace) -> None:
-        """Load the enforcements of a namespace and its parents, when it is first used."""
+        """Load the enforcements of a namespace and its ancestors, unless they are already cached."""
         async with self._loading:
-            for each, store in self.above(namespace):
-                if each.id not in self._loaded:
+            for ancestor, store in self.above(namespace):
+                if ancestor.id not in self._loaded:
                     async for _, enforcement in store.enforcements.items(self._view):
-                        self.enforce(each, enforcement)
-                    self._loaded.add(each.id)
+                        self.enforce(ancestor, enforcement)
+                    self._loaded.add(ancestor.id)
 
     def enforce(self, namespace: Namespace, enforcement: Enforcement) -> None:
+        """Add an enforcement to the cache, or replace the one with the same name."""
         self.enforced[namespace.id, enforcement.name] = namespace, enforcement
 
     def forget(self, namespace: Namespace) -> None:
-        """Discard the data of a deleted namespace."""
+        """Remove the enforcements of a deleted namespace from the cache."""
         self._loaded.discard(namespace.id)
         for key in [key for key in self.enforced if key[0] == namespace.id]:
             del self.enforced[key]
 
     def above(self, namespace: Namespace) -> list[tuple[Namespace, MfaStore]]:
-        """The namespace and its parents, from the inside out, with their MFA stores."""
-        return [(each, MfaStore(each.prefix)) for each in self._above(namespace)]
+        """Return the namespace and its ancestors, innermost first, each with its MFA store."""
+        return [(ancestor, MfaStore(ancestor.prefix)) for ancestor in self._above(namespace)]
 
     async def method(self, view: ReadView, namespace: Namespace, id_: str) -> tuple[Namespace, Method] | None:
-        """Find the method with this id that a namespace can use, and the namespace it belongs to."""
-        for each, store in self.above(namespace):
+        """Find an MFA method by ID in a namespace or its ancestors. Returns the owning namespace and the method, or
+        None.
+        """
+        for owner, store in self.above(namespace):
             if (method := await store.methods.get(view, id_)) is not None:
-                return each, method
+                return owner, method
         return None
 
     async def needed(
         self, view: ReadView, namespace: Namespace, mount: Mount, profile: Profile | None
     ) -> list[Enforcement]:
-        """The enforcements that apply to a login through ``mount``."""
+        """Return the enforcements that a login through ``mount`` must satisfy.
+
+        An enforcement with ``with_key_only`` applies only if the user has a TOTP key for it.
+        """
         matching = self.matching(namespace, mount, profile)
-        needed = [each for each in matching if not each.with_key_only]
-        for optional in (each for each in matching if each.with_key_only):
+        required = [rule for rule in matching if not rule.with_key_only]
+        for optional in (rule for rule in matching if rule.with_key_only):
             # Vault's CLI only prompts for a passcode if there is a single constraint, so redundant ones are omitted.
-            redundant = any(set(each.mfa_method_ids) <= set(optional.mfa_method_ids) for each in needed)
+            redundant = any(set(rule.mfa_method_ids) <= set(optional.mfa_method_ids) for rule in required)
             if not redundant and await self._has_key(view, namespace, optional, profile):
-                needed.append(optional)
-        return needed
+                required.append(optional)
+        return required
 
     async def _has_key(
         self, view: ReadView, namespace: Namespace, enforcement: Enforcement, profile: Profile | None
     ) -> bool:
-        """Whether a user has a key for one of the TOTP methods of an enforcement."""
+        """Return whether a user has a key for one of the TOTP methods of an enforcement."""
         if profile is None:
             return False
         _, store = self.above(namespace)[0]
@@ -90,16 +99,16 @@ class Enforced:
         return False
 
     def matching(self, namespace: Namespace, mount: Mount, profile: Profile | None) -> list[Enforcement]:
-        """The enforcements that name a login in one of their lists."""
+        """Return the enforcements that target a login by auth mount, auth method type, entity or group."""
         kind = mount.entry.type.removeprefix("ns_")
         entities, groups = set[str](), set[str]()
         if profile is not None:
-            entities = {profile.id, *profile.entity.merged}  # merging an entity must not end its need for a factor
+            entities = {profile.id, *profile.entity.merged}  # merging an entity must not exempt it from MFA
             groups = {group.id for group in profile.groups}
         return [
             enforcement
-            for home, enforcement in self.enforced.values()
-            if home.holds(namespace)
+            for owner, enforcement in self.enforced.values()
+            if owner.holds(namespace)
             and (
                 mount.entry.accessor in enforcement.auth_method_accessors
                 or kind in enforcement.auth_method_types

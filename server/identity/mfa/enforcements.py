@@ -1,4 +1,4 @@
-"""``identity/mfa/login-enforcement``: rules for which logins need a second factor."""
+"""Routes for ``identity/mfa/login-enforcement``, the rules that determine which logins require MFA."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ class EnforcementRoutes(Engine):
 
     @update("mfa/login-enforcement/{name}")
     async def write_login_enforcement(self, req: CoreRequest, p: EnforcementParams) -> None:
-        """Create or change a login enforcement. Missing lists keep their values.
+        """Create or update a login enforcement. Omitted lists keep their values.
 
-        It applies to logins in this namespace and in those below it.
+        The enforcement applies to logins in this namespace and its descendants.
         """
         tenant, mfa = req.tenant, req.tenant.namespaces.mfa
         old = await tenant.identity.mfa.enforcements.get(req.root, p.name) or Enforcement(new_id(), p.name)
         lists = p.given & {"mfa_method_ids", *TARGETS}
-        given: dict[str, Any] = {name: tuple(dict.fromkeys(getattr(p, name))) for name in lists}
-        if not given.get("mfa_method_ids"):
+        updates: dict[str, Any] = {name: tuple(dict.fromkeys(getattr(p, name))) for name in lists}
+        if not updates.get("mfa_method_ids"):
             raise InvalidRequest("missing method ids")
-        for id_ in given["mfa_method_ids"]:
+        for id_ in updates["mfa_method_ids"]:
             if await mfa.method(req.root, tenant.namespace, id_) is None:
                 raise InvalidRequest("one of the provided method ids doesn't exist")
-        new = replace(old.changed(p), **given)
-        await _check_targets(req, given, new)
+        new = replace(old.changed(p), **updates)
+        await _check_targets(req, updates, new)
         if not any(getattr(new, name) for name in TARGETS):
             raise InvalidRequest(f"One of {', '.join(TARGETS)} must be specified")
         tenant.identity.mfa.enforcements.put(req.root, p.name, new)
@@ -51,7 +51,7 @@ class EnforcementRoutes(Engine):
 
     @delete("mfa/login-enforcement/{name}", loses="details")
     async def delete_login_enforcement(self, req: CoreRequest, p: EnforcementName) -> None:
-        """Delete a login enforcement. Its logins then no longer need a second factor."""
+        """Delete a login enforcement. The logins that it covered no longer have to satisfy it."""
         tenant = req.tenant
         tenant.identity.mfa.enforcements.delete(req.root, p.name)
         req.on_commit(lambda: tenant.enforced.pop((tenant.namespace.id, p.name), None))
@@ -59,32 +59,34 @@ class EnforcementRoutes(Engine):
     @list_("mfa/login-enforcement")
     async def list_login_enforcements(self, req: CoreRequest, p: NoParams) -> Response:
         """List login enforcements."""
-        found = req.tenant.identity.mfa.enforcements.items(req.root)
-        return listing({name: _shown(req.tenant.namespace, each) async for name, each in found})
+        items = req.tenant.identity.mfa.enforcements.items(req.root)
+        return listing({name: _shown(req.tenant.namespace, enforcement) async for name, enforcement in items})
 
 
-async def _check_targets(req: CoreRequest, given: dict[str, tuple[str, ...]], enforcement: Enforcement) -> None:
-    """Raises InvalidRequest if one of the given targets does not exist."""
+async def _check_targets(req: CoreRequest, updates: dict[str, tuple[str, ...]], enforcement: Enforcement) -> None:
+    """Raise InvalidRequest if ``updates`` names an auth mount, auth method type, group or entity that does not
+    exist.
+    """
     identity = req.tenant.identity
     mounts = [mount.entry for mount in req.tenant.router if mount.entry.table == "auth"]
-    if not {each.accessor for each in mounts}.issuperset(given.get("auth_method_accessors", ())):
+    if not {entry.accessor for entry in mounts}.issuperset(updates.get("auth_method_accessors", ())):
         raise InvalidRequest("one of the auth method accessors provided is invalid")
-    types = {each.type.removeprefix("ns_") for each in mounts}
+    types = {entry.type.removeprefix("ns_") for entry in mounts}
     if enforcement.with_key_only:  # the self-service enforcement names these before they are mounted
         types.update(PERSONAL_AUTH_TYPES)
-    if not types.issuperset(given.get("auth_method_types", ())):
+    if not types.issuperset(updates.get("auth_method_types", ())):
         raise InvalidRequest("one of the auth method types provided is invalid")
-    for id_ in given.get("identity_group_ids", ()):
+    for id_ in updates.get("identity_group_ids", ()):
         if await identity.groups.get(req.root, id_) is None:
             raise InvalidRequest("one of the provided group ids doesn't exist")
-    for id_ in given.get("identity_entity_ids", ()):
+    for id_ in updates.get("identity_entity_ids", ()):
         if await identity.entities.get(req.root, id_) is None:
             raise InvalidRequest("one of the provided entity ids doesn't exist")
 
 
 def _shown(namespace: Namespace, enforcement: Enforcement) -> dict[str, Any]:
-    shown = asdict(enforcement)
+    data = asdict(enforcement)
     for name in ("with_key_only", "self_enrollment"):
-        if not shown[name]:
-            del shown[name]  # as in Vault, which does not have these fields
-    return shown | {"namespace_id": namespace.id, "namespace_path": namespace.path}
+        if not data[name]:
+            del data[name]  # as in Vault, which does not have these fields
+    return data | {"namespace_id": namespace.id, "namespace_path": namespace.path}

@@ -1,4 +1,4 @@
-"""Verifies second factors: codes of authenticator apps here, all others with an external service."""
+"""Verifies MFA credentials: TOTP codes locally, and all other factors through an external provider."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from .remote import Refused
 from .store import MfaStore
 
 Credentials = Mapping[str, Sequence[Any]]
-"""The client's factors, by id or name of the method: a passcode, ``passcode=...``, or empty for a confirmation
-elsewhere."""
+"""The MFA credentials of a client, by method ID or name: a passcode, ``passcode=...``, or empty for a push
+notification."""
 _NOT_RIGHT = "MFA credentials not supplied or incorrect"
 _LONGEST_CODE = 64
-_MANY = 1000  # users with wrong codes; above this number, expired entries are removed
+_MANY = 1000  # above this number of tracked users, expired entries are removed
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,12 +36,12 @@ class Proof:
     enrolls: bool = False
 
     def applied_to(self, stored: Secret | None) -> Secret:
-        """Return the stored secret with this code marked as used. Raises Refused if the code is no longer valid."""
+        """Return the stored secret with this code marked as used. Raises MfaFailed if the code is no longer valid."""
         if stored is None and self.enrolls:
             stored = self.secret
         if stored is not None and stored.totp == self.secret.totp:
             if self.recovery_hash in stored.recovery_hashes:
-                unused = tuple(each for each in stored.recovery_hashes if each != self.recovery_hash)
+                unused = tuple(other for other in stored.recovery_hashes if other != self.recovery_hash)
                 return replace(stored, recovery_hashes=unused)
             if self.counter > stored.used:
                 return replace(stored, used=self.counter)
@@ -49,16 +49,19 @@ class Proof:
 
 
 class Factors:
-    """Data that is kept in memory between logins: counters of wrong codes, and pending confirmations."""
+    """In-memory MFA state that outlives a login: TOTP attempt counters, and calls to providers that are in flight."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
-        # by method and entity: number of tries, and when they expire
+        # Maps (method ID, entity ID) to the number of attempts and the time at which the counter expires.
         self.tries: dict[tuple[str, str], tuple[int, float]] = {}
         self.asking: set[tuple[str, str]] = set()
 
     def check(self, method_id: str, settings: TotpSettings, entity_id: str, secret: Secret, code: str) -> Proof:
-        """Verify a TOTP code or a recovery code. Both count towards the same limit of attempts. Raises Refused."""
+        """Verify a TOTP code or a recovery code. Both count towards the same attempt limit.
+
+        Raises MfaFailed if the code is wrong or was already used, or if the limit is exceeded.
+        """
         key = method_id, entity_id
         self.try_once(key, settings.max_validation_attempts, secret.totp.period)
         if (recovery_hash := recovery_codes.find(code, secret.recovery_hashes)) is not None:
@@ -72,19 +75,22 @@ class Factors:
         self.tries.pop(key, None)
         return proof
 
-    async def spend(self, txn: View, store: MfaStore, entity_id: str, spent: Mapping[str, Proof]) -> None:
-        """Mark codes as used, by method. Raises Refused if one was used, or its key has changed, in the meantime."""
-        for method_id, proof in spent.items():
+    async def spend(self, txn: View, store: MfaStore, entity_id: str, proofs: Mapping[str, Proof]) -> None:
+        """Mark the codes in ``proofs``, which is keyed by method ID, as used.
+
+        Raises MfaFailed if a code was used, or its key has changed, since it was verified.
+        """
+        for method_id, proof in proofs.items():
             secrets = store.secrets(method_id)
             secrets.put(txn, entity_id, proof.applied_to(await secrets.get(txn, entity_id)))
 
     def try_once(self, key: tuple[str, str], limit: int, period: int) -> None:
-        """Count a try. Raises Refused if there were too many."""
+        """Count a validation attempt. Raises MfaFailed if the limit has been reached."""
         now = self.clock.time()
         if len(self.tries) > _MANY:
-            self.tries = {each: known for each, known in self.tries.items() if known[1] > now}
-        count, until = self.tries.get(key, (0, 0.0))
-        if until <= now:
+            self.tries = {other: entry for other, entry in self.tries.items() if entry[1] > now}
+        count, expires = self.tries.get(key, (0, 0.0))
+        if expires <= now:
             count = 0
         if count >= limit:
             raise Refused(
@@ -96,8 +102,11 @@ class Factors:
 
 @dataclass(slots=True)
 class Given:
-    """The factors of a login. ``secrets`` has the keys of its namespace's users in ``store``. ``enrolling`` has the
-    keys that were generated during the login, and ``spent`` the codes that must be marked as used, both by method."""
+    """Verifies the MFA credentials that were supplied for one login.
+
+    ``secrets`` locates the TOTP keys of the namespace's users in ``store``. ``enrolling`` holds the keys that were
+    generated during the login, and ``proofs`` the codes that must be marked as used. Both are keyed by method ID.
+    """
 
     factors: Factors
     store: Store
@@ -110,7 +119,9 @@ class Given:
     spent: dict[str, Proof] = field(default_factory=dict)
 
     async def verify(self, method: Method) -> bool:
-        """Verify the factor for a method. Returns False if there is none, and raises Refused if it is wrong."""
+        """Verify the credentials for a method. Returns False if none were supplied, and raises MfaFailed if they are
+        wrong.
+        """
         if method.id in self.verified:  # already verified for another enforcement
             return True
         values = self.credentials.get(method.id, self.credentials.get(method.name) if method.name else None)
@@ -125,6 +136,7 @@ class Given:
         return True
 
     async def _totp(self, method: Method, settings: TotpSettings, code: str) -> None:
+        """Verify a code against the user's stored key, or the key being enrolled, and record the proof."""
         entity_id = "" if self.profile is None else self.profile.id
         secret = await self.secrets.secrets(method.id).get(self.store, entity_id) if entity_id else None
         if secret is not None:
@@ -137,8 +149,7 @@ class Given:
             raise Refused(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
 
     async def _ask(self, method: Method, settings: DuoSettings | OktaSettings | PingIdSettings, code: str) -> None:
-        """Ask an external service. There is only one pending confirmation per user, regardless of the number of
-        logins."""
+        """Verify the user with Duo, Okta or PingID. Only one call per user and method can be in flight at a time."""
         if self.profile is None:
             raise Refused("the login has no entity")
         template = settings.username_format or "{{identity.entity.name}}"
@@ -162,7 +173,9 @@ class Given:
 
 
 def _passcode(values: Sequence[Any]) -> str:
-    """The passcode in the values for a method; "" if there is none. Raises Refused."""
+    """Extract the passcode from the values supplied for a method, or return "" if there is none. Raises MfaFailed if
+    they are malformed.
+    """
     if len(values) > 1:
         raise Refused("failed to parse MFA factor, found multiple passcodes for the same MFA method")
     text = str(values[0]) if values and isinstance(values[0], str | int) else ""

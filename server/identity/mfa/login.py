@@ -1,8 +1,9 @@
-"""Holds back the token of a login until the required second factors have been verified.
+"""Withholds the token of a login until the required MFA credentials have been verified.
 
-If a login has no second factor, it is kept in memory for some minutes, under a request id for ``sys/mfa/validate``. If
-it has one (``X-Vault-MFA``), it is completed immediately in the same way. Factors are verified outside of transactions,
-because this may involve external services. A single transaction then marks the codes as used and creates the token.
+A login without MFA credentials is kept in memory for a few minutes, under a request ID for ``sys/mfa/validate``. A
+login with credentials (``X-Vault-MFA``) is completed immediately by the same code. Credentials are verified outside of
+any transaction, because this may call external providers. A single transaction then marks the codes as used and creates
+the token.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from .status import enrollable_at_login
 
 HEADER = "X-Vault-MFA"
 VALID_SECONDS = 300
-_KEPT, _KEPT_OF_ONE = 10_000, 20  # pending logins, in total and per client; at the limit, the oldest one is discarded
+_KEPT, _KEPT_OF_ONE = 10_000, 20  # At either limit, the oldest pending login is discarded.
 _WARNING = (
     "A login request was issued that is subject to MFA validation. Please make sure to validate the login by sending "
     "another request to mfa/validate endpoint."
@@ -41,9 +42,12 @@ _WARNING = (
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """A login whose first factor was correct. ``path`` is that of its request, and ``below`` the part after the mount.
-    ``role`` is the role of the login, if a quota needs it. ``expires`` is in seconds since the epoch. ``enrolling``
-    has the TOTP keys that were generated for this login, by method. They are stored when the login is completed."""
+    """A login that has passed its first factor and awaits MFA validation.
+
+    ``path`` is the request path, and ``relative_path`` the part after the mount. ``role`` is the login role, if a quota
+    needs it. ``expires`` is in seconds since the epoch. ``enrolling`` holds the TOTP keys that were generated for this
+    login, by method ID. They are stored when the login completes.
+    """
 
     id: str
     namespace: Namespace
@@ -59,12 +63,12 @@ class Pending:
 
     @property
     def client(self) -> tuple[str, str, str]:
-        """What all logins of the same client have in common."""
+        """The key that identifies the client, for the per-client limit on pending logins."""
         return self.entity_id, self.auth.alias_name, self.mount.entry.accessor
 
 
 class Enforcements(Protocol):
-    """Looks up the MFA methods and login enforcements that apply in a namespace. See ``Enforced``."""
+    """Looks up the MFA methods and login enforcements that apply in a namespace. See ``MfaEnforcer``."""
 
     async def method(self, view: ReadView, namespace: Namespace, id_: str) -> tuple[Namespace, Method] | None: ...
     async def needed(
@@ -73,10 +77,10 @@ class Enforcements(Protocol):
 
 
 class LoginMfa:
-    """Logins that need a second factor, in all namespaces. ``enforced`` determines which do."""
+    """Manages the logins that await MFA validation, in all namespaces."""
 
-    def __init__(self, enforced: Enforcements, clock: Clock) -> None:
-        self._enforced = enforced
+    def __init__(self, enforcer: Enforcements, clock: Clock) -> None:
+        self._enforced = enforcer
         self._clock = clock
         self._pending: dict[str, Pending] = {}
         self._verifying: dict[str, Pending] = {}  # logins whose factors are being verified right now
@@ -89,9 +93,13 @@ class LoginMfa:
         auth: Auth,
         profile: Profile | None,
         role: str,
-        needed: Sequence[Enforcement],
+        required: Sequence[Enforcement],
     ) -> None:
-        """Hold back the token of a login until it satisfies the enforcements in ``needed``. Raises InvalidRequest."""
+        """Withhold the token of a login until it satisfies the ``required`` enforcements.
+
+        If the request has an ``X-Vault-MFA`` header, the login is completed after the commit. Otherwise ``response``
+        gets the MFA requirement. Raises InvalidRequest if the header is malformed.
+        """
         pending = Pending(
             new_id(), req.tenant.namespace, req.mount, req.incoming.path, req.path, auth,
             "" if profile is None else profile.id, role, self._clock.time() + VALID_SECONDS, response.warnings,
@@ -112,7 +120,7 @@ class LoginMfa:
             return
         constraints: dict[str, Any] = {}
         enrollable = await enrollable_at_login(req.tenant, req.root, req.mount, profile)
-        for enforcement in needed:
+        for enforcement in required:
             name = enforcement.name
             while name in constraints:  # a parent namespace can have an enforcement of the same name
                 name += "'"
@@ -126,24 +134,26 @@ class LoginMfa:
         req.on_commit(lambda: self._keep(pending))
 
     async def _told(self, req: CoreRequest, id_: str) -> dict[str, Any]:
-        found = await self._enforced.method(req.root, req.tenant.namespace, id_)
-        if found is None:
+        """Describe an MFA method for the ``mfa_constraints`` of a login response."""
+        match = await self._enforced.method(req.root, req.tenant.namespace, id_)
+        if match is None:
             return {"type": "", "id": id_}
-        method = found[1]
-        told: dict[str, Any] = {"type": method.kind, "id": id_}
+        method = match[1]
+        data: dict[str, Any] = {"type": method.kind, "id": id_}
         if method.settings.use_passcode:
-            told["uses_passcode"] = True
+            data["uses_passcode"] = True
         if method.name:
-            told["name"] = method.name
-        return told
+            data["name"] = method.name
+        return data
 
     def _keep(self, pending: Pending) -> None:
+        """Store a pending login, after removing expired ones and evicting the oldest if a limit is reached."""
         now = self._clock.time()
         for id_ in [id_ for id_, other in self._pending.items() if other.expires <= now]:
             del self._pending[id_]
-        same = [id_ for id_, other in self._pending.items() if other.client == pending.client]
-        if len(same) >= _KEPT_OF_ONE:
-            del self._pending[same[0]]
+        same_client = [id_ for id_, other in self._pending.items() if other.client == pending.client]
+        if len(same_client) >= _KEPT_OF_ONE:
+            del self._pending[same_client[0]]
         elif len(self._pending) >= _KEPT:
             del self._pending[next(iter(self._pending))]
         self._pending[pending.id] = pending
@@ -155,13 +165,20 @@ class LoginMfa:
                 del logins[id_]
 
     def _find(self, req: CoreRequest, request_id: str) -> Pending:
+        """Return a pending login. Raises InvalidRequest if it is unknown, has expired, or belongs to another
+        namespace.
+        """
         pending = self._pending.get(request_id)
         if pending is None or pending.expires <= self._clock.time() or pending.namespace.id != req.tenant.namespace.id:
             raise InvalidRequest("invalid request ID")
         return pending
 
     async def enroll(self, req: CoreRequest, request_id: str, method_id: str) -> Response:
-        """Generate a TOTP key and recovery codes for a pending login. Raises InvalidRequest and PermissionDenied."""
+        """Generate a TOTP key and recovery codes for a pending login.
+
+        Raises InvalidRequest if the request ID is invalid, and PermissionDenied if the user may not enroll in this
+        method.
+        """
         pending = self._find(req, request_id)
         profile = await req.tenant.enabled(pending.entity_id, req.root)
         authenticator = (await enrollable_at_login(req.tenant, req.root, pending.mount, profile)).get(method_id)
@@ -173,7 +190,9 @@ class LoginMfa:
         return response
 
     def validate(self, req: CoreRequest, request_id: str, credentials: Credentials) -> Response:
-        """Complete a pending login, after the commit of ``req``. Raises InvalidRequest if there is none."""
+        """Verify ``credentials`` and complete a pending login, after ``req`` commits. Raises InvalidRequest if the
+        request ID is invalid.
+        """
         pending = self._find(req, request_id)
         response = Response(warnings=pending.warnings, bare=True)
 
@@ -196,12 +215,15 @@ class LoginMfa:
         return response
 
     async def _finish(self, req: CoreRequest, response: Response, pending: Pending, credentials: Credentials) -> None:
-        """Add the token to ``response``, wrapped if requested. Raises Refused and PermissionDenied."""
+        """Verify the credentials, issue the token, and add it to ``response``, wrapped if requested.
+
+        Raises MfaFailed if verification fails, and PermissionDenied if the mount, entity or login is no longer valid.
+        """
         tenant, incoming = req.tenant, req.incoming
         mount = tenant.router.get(pending.mount.point)
         if mount is None or mount.entry.uuid != pending.mount.entry.uuid:
             raise PermissionDenied
-        spent = await self._satisfied(req, pending, credentials)
+        proofs = await self._satisfied(req, pending, credentials)
 
         async def complete(txn: Transaction) -> Response:
             # The user may have taken a minute to confirm the login. Disabling or moving a mount revokes its tokens.
@@ -209,77 +231,82 @@ class LoginMfa:
                 raise PermissionDenied
             profile = await tenant.enabled(pending.entity_id, txn) if pending.entity_id else None
             if profile is not None:
-                await self.factors.spend(txn, tenant.identity.mfa, profile.id, spent)
-            call = replace(req, path=pending.below, root=txn, mount=mount)
+                await self.factors.spend(txn, tenant.identity.mfa, profile.id, proofs)
+            login_req = replace(req, path=pending.below, root=txn, mount=mount)
             if tenant.current.quotas.limits_leases:
-                await admit_lease(call)
-            made = Response(warnings=response.warnings)
-            await issue(call, made, pending.auth, profile, pending.role, pending.path)
+                await admit_lease(login_req)
+            issued = Response(warnings=response.warnings)
+            await issue(login_req, issued, pending.auth, profile, pending.role, pending.path)
             if pending.id not in self._verifying:  # the user's sessions were revoked in the meantime
                 raise PermissionDenied
-            if incoming.wrap_ttl and has_content(made):
-                return await wrap(tenant, txn, made, incoming.path, incoming.wrap_ttl, incoming.id)
-            return made
+            if incoming.wrap_ttl and has_content(issued):
+                return await wrap(tenant, txn, issued, incoming.path, incoming.wrap_ttl, incoming.id)
+            return issued
 
-        made = await tenant.store.run(complete)
+        issued = await tenant.store.run(complete)
         response.auth, response.warnings, response.wrap_info, response.bare = (
-            made.auth, made.warnings, made.wrap_info, False
+            issued.auth, issued.warnings, issued.wrap_info, False
         )  # fmt: skip
 
     async def _satisfied(self, req: CoreRequest, pending: Pending, credentials: Credentials) -> dict[str, Proof]:
-        """Verify the factors. Returns the codes to mark as used (`Factors.spend`), and raises Refused if an enforcement
-        is not satisfied."""
+        """Verify the credentials against all required enforcements, and return the codes to mark as used.
+
+        Raises MfaFailed if an enforcement is not satisfied.
+        """
         tenant = req.tenant
         profile = await tenant.enabled(pending.entity_id) if pending.entity_id else None
-        given = Given(self.factors, tenant.store, tenant.identity.mfa, profile, credentials, req.remote_address)
+        verifier = Given(self.factors, tenant.store, tenant.identity.mfa, profile, credentials, req.remote_address)
         if pending.enrolling:  # an administrator may have changed the enforcements since the key was generated
             enrollable = await enrollable_at_login(tenant, tenant.store, pending.mount, profile)
-            given.enrolling = {id_: secret for id_, secret in pending.enrolling.items() if id_ in enrollable}
+            verifier.enrolling = {id_: secret for id_, secret in pending.enrolling.items() if id_ in enrollable}
         for enforcement in await self._enforced.needed(tenant.store, tenant.namespace, pending.mount, profile):
-            wrong, missing = [], []
+            failures, missing = [], []
             for id_ in enforcement.mfa_method_ids:
-                found = await self._enforced.method(tenant.store, tenant.namespace, id_)
+                match = await self._enforced.method(tenant.store, tenant.namespace, id_)
                 try:
-                    if found is not None and await given.verify(found[1]):
+                    if match is not None and await verifier.verify(match[1]):
                         break
-                    missing.append(f"method ID {id_}, method name {found[1].name if found else ''}")
-                except Refused as refused:
-                    wrong.append(str(refused))
+                    missing.append(f"method ID {id_}, method name {match[1].name if match else ''}")
+                except Refused as error:
+                    failures.append(str(error))
             else:
-                raise Refused(_refusal(enforcement, wrong, missing))
-        return given.spent
+                raise Refused(_refusal(enforcement, failures, missing))
+        return verifier.spent
 
 
-def _refusal(enforcement: Enforcement, wrong: Sequence[str], missing: Sequence[str]) -> str:
-    """Why an enforcement is not satisfied: because of ``wrong`` factors if there are any, else because of ``missing``
-    ones."""
-    if wrong:
+def _refusal(enforcement: Enforcement, failures: Sequence[str], missing: Sequence[str]) -> str:
+    """Explain why an enforcement is not satisfied: the ``failures`` if there are any, otherwise the ``missing``
+    credentials.
+    """
+    if failures:
         ids = " ".join(enforcement.mfa_method_ids)
-        what = MultipleErrors(*wrong, f"login MFA validation failed for methodID: [{ids}]").args[0]
+        reason = MultipleErrors(*failures, f"login MFA validation failed for methodID: [{ids}]").args[0]
     else:
         absent = (f"failed to find MFA credentials associated with an MFA {method}" for method in missing)
-        what = "failed to sanitize MFA creds, " + MultipleErrors(*absent).args[0]
-    return f"failed to satisfy enforcement {enforcement.name}. error: {what}"
+        reason = "failed to sanitize MFA creds, " + MultipleErrors(*absent).args[0]
+    return f"failed to satisfy enforcement {enforcement.name}. error: {reason}"
 
 
 def _of_header(headers: Mapping[str, str]) -> Credentials:
-    """Parse ``X-Vault-MFA`` headers, by id or name of the method: ``METHOD[:VALUE]``. Raises InvalidRequest."""
-    every = getattr(headers, "getall", None)
-    lines: list[str] = every(HEADER, []) if every else [value] if (value := headers.get(HEADER)) else []
-    found: dict[str, list[Any]] = {}
+    """Parse ``X-Vault-MFA: METHOD[:VALUE]`` headers into values by method ID or name. Raises InvalidRequest if one is
+    malformed.
+    """
+    get_all = getattr(headers, "getall", None)
+    lines: list[str] = get_all(HEADER, []) if get_all else [value] if (value := headers.get(HEADER)) else []
+    credentials: dict[str, list[Any]] = {}
     for line in filter(None, lines):
         method, colon, value = line.partition(":")
         if not method or (colon and not value):
-            what = "value" if method else "name or ID"
+            part = "value" if method else "name or ID"
             raise InvalidRequest(
-                f'failed to parse X-Vault-MFA header: invalid data in header "X-Vault-MFA"; missing method {what}'
+                f'failed to parse X-Vault-MFA header: invalid data in header "X-Vault-MFA"; missing method {part}'
             )
-        found.setdefault(method, []).extend([value] if colon else [])
-    return found
+        credentials.setdefault(method, []).extend([value] if colon else [])
+    return credentials
 
 
 def _wire(requirement: dict[str, Any]) -> dict[str, Any]:
-    """The ``auth`` of an answer without a token."""
+    """Build the ``auth`` block of a login response that carries an MFA requirement instead of a token."""
     return {
         "client_token": "",
         "accessor": "",

@@ -1,4 +1,6 @@
-"""``identity/mfa/method``: the methods for second factors, without their secrets, and the keys of TOTP users."""
+"""Routes for ``identity/mfa/method``, which manage MFA methods and users' TOTP keys. The secrets of a method are never
+returned.
+"""
 
 from __future__ import annotations
 
@@ -69,17 +71,17 @@ class MethodRoutes(Engine):
     @read("mfa/method[/{method_id}]", "mfa/method/duo[/{method_id}]", "mfa/method/okta[/{method_id}]")
     @read("mfa/method/pingid[/{method_id}]", "mfa/method/totp[/{method_id}]")
     async def read_mfa_method(self, req: CoreRequest, p: MethodPath) -> dict[str, Any]:
-        """Read a method."""
+        """Read an MFA method."""
         if not p.method_id:
             raise UnsupportedOperation
-        found = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, p.method_id)
-        namespace, method = existing(found)
+        match = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, p.method_id)
+        namespace, method = existing(match)
         _check_kind(req, method)
         return _shown(namespace, method)
 
     @list_("mfa/method", "mfa/method/duo", "mfa/method/okta", "mfa/method/pingid", "mfa/method/totp")
     async def list_mfa_methods(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the methods, including those of parent namespaces."""
+        """List the MFA methods, including those of ancestor namespaces."""
         info = {}
         for namespace, store in req.tenant.namespaces.mfa.above(req.tenant.namespace):
             async for _, method in store.methods.items(req.root):
@@ -91,7 +93,7 @@ class MethodRoutes(Engine):
     @delete("mfa/method/pingid[/{method_id}]", loses="details")
     @delete("mfa/method/totp[/{method_id}]")
     async def delete_mfa_method(self, req: CoreRequest, p: MethodPath) -> None:
-        """Delete a method, with the keys of its users. No enforcement may use it."""
+        """Delete an MFA method and its users' keys. Fails if a login enforcement still uses the method."""
         if not p.method_id:
             raise UnsupportedOperation
         tenant, store = req.tenant, req.tenant.identity.mfa
@@ -99,34 +101,34 @@ class MethodRoutes(Engine):
         if method is None:
             return
         _check_kind(req, method)
-        below = [tenant.namespace, *tenant.namespaces.below(tenant.namespace, deep=True)]
-        stores = [MfaStore(each.prefix) for each in below if not each.tainted]
-        for each in stores:
-            async for _, enforcement in each.enforcements.items(req.root):
+        subtree = [tenant.namespace, *tenant.namespaces.below(tenant.namespace, deep=True)]
+        stores = [MfaStore(namespace.prefix) for namespace in subtree if not namespace.tainted]
+        for subtree_store in stores:
+            async for _, enforcement in subtree_store.enforcements.items(req.root):
                 if method.id in enforcement.mfa_method_ids:
                     raise InvalidRequest(
                         f"methodID is still used by an enforcement configuration with ID: {enforcement.id}"
                     )
         store.methods.delete(req.root, method.id)
 
-        async def forget_secrets() -> None:
-            for each in stores:
-                await clear(tenant.store, each.secrets(method.id).path)
+        async def delete_secrets() -> None:
+            for subtree_store in stores:
+                await clear(tenant.store, subtree_store.secrets(method.id).path)
 
-        req.after_commit.append(forget_secrets)
+        req.after_commit.append(delete_secrets)
 
     @update("mfa/method/totp[/{method_id}]")
     async def write_totp_method(self, req: CoreRequest, p: TotpParams) -> dict[str, Any] | None:
-        """Create a TOTP method, or replace the one with the given id or name.
+        """Create a TOTP method, or replace the one with the given ID or name.
 
-        Existing keys of users are not changed.
+        Users' existing keys are not changed.
         """
         settings = TotpSettings.given(p)
         return await _save(req, p, replace(settings, max_validation_attempts=settings.max_validation_attempts or 5))
 
     @update("mfa/method/duo[/{method_id}]")
     async def write_duo_method(self, req: CoreRequest, p: DuoParams) -> dict[str, Any] | None:
-        """Create a Duo method, or replace the one with the given id or name."""
+        """Create a Duo method, or replace the one with the given ID or name."""
         settings = DuoSettings.given(p)
         for name in ("secret_key", "integration_key", "api_hostname"):
             if not getattr(settings, name):
@@ -138,7 +140,7 @@ class MethodRoutes(Engine):
 
     @update("mfa/method/okta[/{method_id}]")
     async def write_okta_method(self, req: CoreRequest, p: OktaParams) -> dict[str, Any] | None:
-        """Create an Okta method, or replace the one with the given id or name."""
+        """Create an Okta method, or replace the one with the given ID or name."""
         settings = OktaSettings.given(p)
         for name in ("org_name", "api_token"):
             if not getattr(settings, name):
@@ -153,47 +155,50 @@ class MethodRoutes(Engine):
 
     @update("mfa/method/pingid[/{method_id}]")
     async def write_pingid_method(self, req: CoreRequest, p: PingIdParams) -> dict[str, Any] | None:
-        """Create a PingID method, or replace the one with the given id or name."""
+        """Create a PingID method, or replace the one with the given ID or name."""
         values = pingid.parse_settings(p.settings_file_base64)
         return await _save(req, p, replace(PingIdSettings.given(p), **values))
 
-    # The keys of TOTP users
+    # Users' TOTP keys
 
     @update("mfa/method/totp/generate")
     async def generate_totp(self, req: CoreRequest, p: OwnKeyParams) -> Response | None:
-        """Generate a key for the caller, and show it once, as a URL and a QR code.
+        """Generate a TOTP key for the caller, and return it once, as a URL and a QR code.
 
-        With ``confirm``, nothing is stored until the caller sends the key back with a code of it.
+        With ``confirm``, nothing is stored until the caller sends the key back together with a valid code.
         """
         entity_id = req.caller.entity_id
         profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
-        own_id = entity_id if profile is None else profile.id
+        canonical_id = entity_id if profile is None else profile.id
         if p.confirm and (p.key or p.code):
-            await _confirm(req, p, own_id, self.clock.time())
+            await _confirm(req, p, canonical_id, self.clock.time())
             return None
-        return await _generate(req, p.method_id, own_id, store=not p.confirm)
+        return await _generate(req, p.method_id, canonical_id, store=not p.confirm)
 
     @update("mfa/method/totp/admin-generate")
     async def admin_generate_totp(self, req: CoreRequest, p: NewKeyParams) -> Response:
-        """Generate a key for an entity, and show it once, as a URL and a QR code."""
+        """Generate a TOTP key for an entity, and return it once, as a URL and a QR code."""
         if p.key and not _size(p.key):
             raise InvalidRequest("the key must be in base32")
         return await _generate(req, p.method_id, p.entity_id, key=p.key)
 
     @update("mfa/method/totp/admin-destroy")
     async def admin_destroy_totp(self, req: CoreRequest, p: AdminParams) -> None:
-        """Delete the key of an entity and its recovery codes, so that a new one can be generated."""
+        """Delete an entity's TOTP key and recovery codes, so that a new key can be generated."""
         method, _, entity_id = await _user(req, p.method_id, p.entity_id, "missing entity ID")
         req.tenant.identity.mfa.secrets(method.id).delete(req.root, entity_id)
 
 
 async def _save(req: CoreRequest, p: MethodParams, settings: Settings) -> dict[str, Any] | None:
+    """Create an MFA method, or replace the one with the requested ID or name. Returns its ID unless the request had
+    one.
+    """
     store = req.tenant.identity.mfa
     old = existing(await store.methods.get(req.root, p.method_id)) if p.method_id else None
-    named = {each.name: each async for _, each in store.methods.items(req.root) if each.name}.get(p.method_name)
-    if old is not None and named is not None and named.id != old.id:
+    by_name = {other.name: other async for _, other in store.methods.items(req.root) if other.name}.get(p.method_name)
+    if old is not None and by_name is not None and by_name.id != old.id:
         raise InvalidRequest(f"a login MFA method configuration with the method name {p.method_name} already exists")
-    old = old or named
+    old = old or by_name
     if old is not None and old.kind != settings.kind:
         raise InvalidRequest(f"the method is of type {old.kind}, which cannot be changed")
     if old is not None and not isinstance(settings, TotpSettings) and "username_format" not in p.given:
@@ -205,12 +210,13 @@ async def _save(req: CoreRequest, p: MethodParams, settings: Settings) -> dict[s
 
 
 def _kind(req: CoreRequest) -> str:
-    """The type of method in the path; empty for all types."""
+    """Return the method type in the request path, or "" if the path covers all types."""
     kind = (req.path + "//").split("/")[2]
     return kind if kind in KINDS else ""
 
 
 def _check_kind(req: CoreRequest, method: Method) -> None:
+    """Raise InvalidRequest if the request path names a different type than that of ``method``."""
     if _kind(req) not in ("", method.kind):
         raise InvalidRequest(f"failed to find the method ID under MFA type {_kind(req)}.")
 
@@ -221,7 +227,11 @@ def _shown(namespace: Namespace, method: Method) -> dict[str, Any]:
 
 
 async def _generate(req: CoreRequest, method_id: str, entity_id: str, *, store: bool = True, key: str = "") -> Response:
-    """``key``: one to use instead of a new one."""
+    """Generate a TOTP key for an entity, and return its URL and QR code, or only a warning if the entity already has
+    one.
+
+    If ``key`` is given, it is used instead of a random key. The key is saved only if ``store`` is true.
+    """
     method, settings, entity_id = await _user(req, method_id, entity_id)
     secrets = req.tenant.identity.mfa.secrets(method.id)
     if await secrets.get(req.root, entity_id) is not None:
@@ -237,7 +247,9 @@ async def _generate(req: CoreRequest, method_id: str, entity_id: str, *, store: 
 
 
 async def _confirm(req: CoreRequest, p: OwnKeyParams, entity_id: str, now: float) -> None:
-    """Store a key that was only shown so far. Raises InvalidRequest."""
+    """Store a previously generated TOTP key. Raises InvalidRequest if the code does not match or the entity already has
+    a key.
+    """
     method, settings, entity_id = await _user(req, p.method_id, entity_id)
     secrets = req.tenant.identity.mfa.secrets(method.id)
     if await secrets.get(req.root, entity_id) is not None:
@@ -258,7 +270,7 @@ def confirmed_secret(settings: TotpSettings, key: str, code: str, now: float) ->
 
 
 def _size(key: str) -> int:
-    """How many bytes a key in base32 has. 0 if it is none, or too long."""
+    """Return the decoded size of a base32 key in bytes, or 0 if the key is invalid or too long."""
     try:
         return len(decode_key(key)) if len(key) <= 2 * LARGEST_KEY else 0
     except ValueError:
@@ -266,18 +278,21 @@ def _size(key: str) -> int:
 
 
 async def _user(
-    req: CoreRequest, method_id: str, entity_id: str, missing: str = "missing entityID"
+    req: CoreRequest, method_id: str, entity_id: str, missing_message: str = "missing entityID"
 ) -> tuple[Method, TotpSettings, str]:
-    """The TOTP method with its settings, and the id of the entity. Raises InvalidRequest, with the text ``missing`` if
-    there is no id."""
+    """Return a TOTP method, its settings, and the entity ID.
+
+    Raises InvalidRequest if the method or entity does not exist, or, with ``missing_message``, if ``entity_id`` is
+    empty.
+    """
     if not method_id:
         raise InvalidRequest("missing method ID")
     if not entity_id:
-        raise InvalidRequest(missing)
-    found = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, method_id)
+        raise InvalidRequest(missing_message)
+    match = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, method_id)
     entity = await req.tenant.identity.entities.get(req.root, entity_id)
     if entity is None:
         raise InvalidRequest("invalid entity ID")
-    if found is None or not isinstance(settings := found[1].settings, TotpSettings):
+    if match is None or not isinstance(settings := match[1].settings, TotpSettings):
         raise InvalidRequest(f'configuration for method ID "{method_id[:64]}" does not exist')
-    return found[1], settings, entity.id
+    return match[1], settings, entity.id

@@ -1,4 +1,6 @@
-"""Okta: a push to Okta Verify, with the Factors API (https://developer.okta.com/docs/reference/api/factors/)."""
+"""The Okta MFA client, which sends a push to Okta Verify through the Factors API
+(https://developer.okta.com/docs/reference/api/factors/).
+"""
 
 from __future__ import annotations
 
@@ -14,27 +16,29 @@ POLL_SECONDS = 2.0
 
 
 async def confirm(settings: OktaSettings, user: str) -> None:
-    """Let the user confirm a push. Raises Refused."""
+    """Send a push notification and poll until the user approves it. Raises MfaFailed on denial, timeout or any
+    error.
+    """
     base = f"https://{settings.org_name}.{settings.base_url}/api/v1/users"
     if settings.primary_email:
         query = quote(f'profile.email eq "{user}"', safe="")
-        found = await _ask(settings, "GET", f"{base}?limit=2&search={query}")
-        users = found if isinstance(found, list) and '"' not in user else []
-        who = users[0] if len(users) == 1 else None
+        results = await _ask(settings, "GET", f"{base}?limit=2&search={query}")
+        users = results if isinstance(results, list) and '"' not in user else []
+        okta_user = users[0] if len(users) == 1 else None
     else:
-        who = await _ask(settings, "GET", f"{base}/{quote(user, safe='')}")
-    if not isinstance(who, dict) or not isinstance(id_ := who.get("id"), str):
+        okta_user = await _ask(settings, "GET", f"{base}/{quote(user, safe='')}")
+    if not isinstance(okta_user, dict) or not isinstance(id_ := okta_user.get("id"), str):
         raise Refused("Okta does not know the user")
-    factors = f"{base}/{quote(id_, safe='')}/factors"
+    factors_url = f"{base}/{quote(id_, safe='')}/factors"
     pushes = [
-        each for each in await _ask(settings, "GET", factors)
-        if isinstance(each, dict) and each.get("factorType") == "push" and each.get("status") == "ACTIVE"
+        candidate for candidate in await _ask(settings, "GET", factors_url)
+        if isinstance(candidate, dict) and candidate.get("factorType") == "push" and candidate.get("status") == "ACTIVE"
     ]  # fmt: skip
     if not pushes:
         raise Refused("the user has no Okta Verify push")
-    factor = f"{factors}/{quote(str(pushes[0].get('id')), safe='')}"
-    transaction = await _ask(settings, "POST", f"{factor}/verify")
-    poll = _poll_url(transaction, factor)
+    factor_url = f"{factors_url}/{quote(str(pushes[0].get('id')), safe='')}"
+    transaction = await _ask(settings, "POST", f"{factor_url}/verify")
+    poll_url = _poll_url(transaction, factor_url)
     for _ in range(int(PUSH_SECONDS / POLL_SECONDS)):
         result = transaction.get("factorResult") if isinstance(transaction, dict) else None
         if result == "SUCCESS":
@@ -42,22 +46,25 @@ async def confirm(settings: OktaSettings, user: str) -> None:
         if result not in ("WAITING", "CHALLENGE"):
             raise Refused("Okta denies access")
         await asyncio.sleep(POLL_SECONDS)
-        transaction = await _ask(settings, "GET", poll)
+        transaction = await _ask(settings, "GET", poll_url)
     raise Refused("the user did not confirm in time")
 
 
-def _poll_url(transaction: Any, factor: str) -> str:
-    """The URL to poll for the result. It must be below this factor, because the API token is sent with the request."""
+def _poll_url(transaction: Any, factor_url: str) -> str:
+    """Return the URL to poll for the result. It must be under ``factor_url``, because the request carries the API
+    token.
+    """
     try:
         url = str(transaction["_links"]["poll"]["href"])
     except (KeyError, TypeError):
-        return factor
-    if not url.startswith(f"{factor}/"):
+        return factor_url
+    if not url.startswith(f"{factor_url}/"):
         raise Refused("Okta answered with an error: the link for polling has another address")
     return url
 
 
 async def _ask(settings: OktaSettings, method: str, url: str) -> Any:
+    """Call the Okta API and return the parsed JSON body. Raises MfaFailed if the call fails."""
     headers = {"Authorization": f"SSWS {settings.api_token}", "Accept": "application/json"}
     body = b"{}" if method == "POST" else None
     if body:

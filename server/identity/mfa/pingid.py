@@ -1,4 +1,6 @@
-"""PingID: online authentication with its API, whose requests and answers are JWTs (RFC 7519) signed with HS256."""
+"""The PingID MFA client. Requests and responses of its online authentication API are JWTs (RFC 7519) signed with
+HS256.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +21,10 @@ _KEY_BYTES = 32  # RFC 7518, section 3.2
 
 
 def parse_settings(encoded: str) -> dict[str, Any]:
-    """Parse a settings file in base64, with ``key=value`` lines. Raises InvalidRequest, without the values in its
-    message."""
+    """Parse a base64-encoded PingID settings file with ``key=value`` lines.
+
+    Raises InvalidRequest if the file is malformed. The message never contains the values.
+    """
     if not encoded:
         raise InvalidRequest("settings_file_base64 is empty")
     try:
@@ -31,9 +35,9 @@ def parse_settings(encoded: str) -> dict[str, Any]:
     for line in filter(None, map(str.strip, text.splitlines())):
         if line.startswith("#"):
             continue
-        key, sign, value = line.partition("=")
+        key, separator, value = line.partition("=")
         key = key.strip()
-        if not sign:
+        if not separator:
             raise InvalidRequest(
                 "pingid settings file contains a non-empty non-comment line that is not in key=value format"
             )
@@ -49,7 +53,7 @@ def parse_settings(encoded: str) -> dict[str, Any]:
 
 
 async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
-    """Let the user confirm on a device. Raises Refused."""
+    """Prompt the user for approval on their device, and wait for it. Raises MfaFailed on denial or any error."""
     import jwt
 
     if not settings.idp_url.startswith("https://"):
@@ -79,8 +83,8 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
         seconds=PUSH_SECONDS,
     )
     try:
-        answer = decode_hs256(raw, key)["responseBody"]
-        result = int(answer["errorId"])
+        body = decode_hs256(raw, key)["responseBody"]
+        result = int(body["errorId"])
     except (KeyError, TypeError, ValueError):
         raise Refused(f"PingID answered with an error: status {status}") from None
     if result != _SUCCESS:

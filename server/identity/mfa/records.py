@@ -23,7 +23,7 @@ _UserName = Annotated[str, Field(
 
 @dataclass(frozen=True, slots=True)
 class TotpSettings(StoredSettings):
-    """Codes of an authenticator app (RFC 6238)."""
+    """The settings of a TOTP method, whose codes come from an authenticator app (RFC 6238)."""
 
     kind: ClassVar[str] = "totp"
     use_passcode: ClassVar[bool] = True
@@ -38,7 +38,7 @@ class TotpSettings(StoredSettings):
     max_validation_attempts: Annotated[int, Field("How many consecutive wrong codes are allowed per period.")] = 5
 
     def check(self) -> None:
-        for wrong, problem in (
+        for invalid, problem in (
             (not self.issuer, "issuer must be set"),
             (self.period <= 0, "period must be greater than zero"),
             (self.key_size <= 0, "key_size must be greater than zero"),
@@ -49,7 +49,7 @@ class TotpSettings(StoredSettings):
             (self.skew not in (0, 1), "skew must be 0 or 1"),
             (self.max_validation_attempts < 0, "max_validation_attempts must be greater than zero"),
         ):
-            if wrong:
+            if invalid:
                 raise InvalidRequest(problem)
 
     def new_key(self) -> Totp:
@@ -75,7 +75,9 @@ class DuoSettings(StoredSettings):
 
 @dataclass(frozen=True, slots=True)
 class OktaSettings(StoredSettings):
-    """``production`` is the older way to choose the address; None if ``base_url`` is used."""
+    """The settings of an Okta method. ``production`` is the legacy way to select the host, and is None if ``base_url``
+    is used.
+    """
 
     kind: ClassVar[str] = "okta"
     use_passcode: ClassVar[bool] = False
@@ -90,15 +92,15 @@ class OktaSettings(StoredSettings):
     username_format: _UserName = ""
 
     def wire(self) -> dict[str, Any]:
-        where: dict[str, Any] = {"base_url": self.base_url} if self.production is None else {
+        host_fields: dict[str, Any] = {"base_url": self.base_url} if self.production is None else {
             "production": self.production
         }  # fmt: skip
-        return {**where, "mount_accessor": "", "org_name": self.org_name, "username_format": self.username_format}
+        return {**host_fields, "mount_accessor": "", "org_name": self.org_name, "username_format": self.username_format}
 
 
 @dataclass(frozen=True, slots=True)
 class PingIdSettings(StoredSettings):
-    """The settings file of a PingID organisation. ``use_base64_key`` signs requests and answers."""
+    """The contents of an organisation's PingID settings file. ``use_base64_key`` signs requests and responses."""
 
     kind: ClassVar[str] = "pingid"
     use_passcode: ClassVar[bool] = False
@@ -123,7 +125,7 @@ KINDS: dict[str, type[Settings]] = {cls.kind: cls for cls in (TotpSettings, DuoS
 
 @dataclass(frozen=True, slots=True)
 class Method(StoredRecord):
-    """A method for a second factor. ``name`` can be empty; otherwise it is unique in a namespace."""
+    """An MFA method. ``name`` is either empty or unique within the namespace."""
 
     id: str
     name: str
@@ -151,8 +153,9 @@ code, or leave the second factor to an identity provider (OIDC)."""
 
 @dataclass(frozen=True, slots=True)
 class Enforcement(StoredSettings):
-    """A rule for which logins need a second factor. It applies to logins that match one of the other lists, and any one
-    of the methods is sufficient."""
+    """A login enforcement: a rule that requires MFA for the logins that match any of its target lists. Any one of its
+    methods satisfies it.
+    """
 
     id: str
     name: str
@@ -171,10 +174,10 @@ class Enforcement(StoredSettings):
 
 @dataclass(frozen=True, slots=True)
 class Secret(StoredRecord):
-    """The key of an entity for a TOTP method. ``used`` is the time period of the last accepted code.
+    """An entity's key for a TOTP method. ``used`` is the time step of the last accepted code.
 
-    ``recovery_hashes`` has the hashes of the unused recovery codes. They are part of this record so that every release
-    deletes them together with the key.
+    ``recovery_hashes`` holds the hashes of the unused recovery codes. They are part of this record so that every
+    release deletes them together with the key.
     """
 
     totp: Totp = field(repr=False)

@@ -22,8 +22,8 @@ def generate() -> tuple[list[str], tuple[str, ...]]:
 
 def find(code: str, hashes: Iterable[str]) -> str | None:
     """Return the hash of ``code`` if it is one of ``hashes``. Letter case, hyphens and spaces are ignored."""
-    given = _hash(code)
-    return given if any(hmac.compare_digest(given, stored) for stored in hashes) else None
+    code_hash = _hash(code)
+    return code_hash if any(hmac.compare_digest(code_hash, stored) for stored in hashes) else None
 
 
 def _hash(code: str) -> str:

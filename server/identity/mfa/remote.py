@@ -1,4 +1,6 @@
-"""Requests to external MFA services: only with TLS, with limits for time and length, and without redirects."""
+"""HTTP requests to external MFA providers. They use TLS, have a timeout and a size limit, and do not follow
+redirects.
+"""
 
 from __future__ import annotations
 
@@ -7,17 +9,17 @@ from collections.abc import Mapping
 from ....framework.http_client import HttpClient, TransportError
 
 ANSWER_SECONDS = 15
-PUSH_SECONDS = 50  # how long a user has to confirm; most clients wait a minute for an answer
+PUSH_SECONDS = 50  # how long a user has to approve a push; most clients time out after a minute
 
 
 class Refused(Exception):
-    """A second factor is wrong or cannot be verified. The message is for the user."""
+    """MFA credentials are wrong or could not be verified. The message is shown to the user."""
 
 
 async def call(
     method: str, url: str, *, headers: Mapping[str, str], body: bytes | None, seconds: float = ANSWER_SECONDS
 ) -> tuple[int, bytes]:
-    """Send a request, and return the status and body of the answer. Raises Refused if there is none."""
+    """Send a request to an MFA provider, and return the status and body. Raises MfaFailed if no response arrives."""
     client = HttpClient()
     try:
         response = await client.request(method, url, headers=headers, body=body, timeout=seconds)

@@ -27,7 +27,7 @@ _OPTIONAL, _REQUIRED = "own-choice", "two-factor-required"
 _METHOD_NAME = "authenticator"
 _DEFAULT_SETTINGS = TotpSettings(issuer="Caveau", max_validation_attempts=5)
 _GENERATE = "identity/mfa/method/totp/generate"
-_MAX_WRONG_CODES = 10  # in a row, as current_code
+_MAX_WRONG_CODES = 10  # consecutive wrong values of current_code
 _WRONG_CODES_WAIT_SECONDS = 3600
 
 
@@ -57,7 +57,7 @@ class RequireParams(Params):
 
 
 class SelfServiceRoutes(Engine):
-    # Only the active node has current enforcements in memory, so the routes that read are also served there.
+    # Only the active node has up-to-date enforcements in memory, so it also serves the read-only routes.
 
     @read("mfa/self/status", any_token=True, node="active")
     async def read_own_two_factor(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -92,7 +92,7 @@ class SelfServiceRoutes(Engine):
 
     @update("mfa/self/recovery-codes", any_token=True)
     async def renew_own_recovery_codes(self, req: CoreRequest, p: CurrentCode) -> dict[str, Any]:
-        """Replace the caller's recovery codes with new ones, which are shown only once."""
+        """Replace the caller's recovery codes with new ones, which are returned only once."""
         profile, _, authenticator = await _manageable(req)
         secret = _verify(req, profile, authenticator, p.current_code)
         return _save_with_recovery_codes(req, profile, authenticator.method_id, secret)
@@ -108,9 +108,10 @@ class SelfServiceRoutes(Engine):
 
     @update("mfa/login-enrollment", auth=False, writes=False, node="active")
     async def enroll_during_login(self, req: CoreRequest, p: LoginEnrollmentParams) -> Response:
-        """Generate a TOTP key and recovery codes for a login that requires a second factor from a user who has none.
+        """Generate a TOTP key and recovery codes for a pending login that requires MFA from a user who has not
+        enrolled.
 
-        They are stored when sys/mfa/validate completes the login with a code of the key.
+        They are stored when sys/mfa/validate completes the login with a valid code for the key.
         """
         return await req.tenant.namespaces.mfa.logins.enroll(req, p.mfa_request_id, p.mfa_method_id)
 
@@ -122,7 +123,7 @@ class SelfServiceRoutes(Engine):
 
     @list_("mfa/status", node="active")
     async def list_two_factor_status(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the ids of all entities, with the status of their two-factor authentication."""
+        """List the IDs of all entities, with their two-factor authentication status."""
         entities = req.tenant.identity.entities.items(req.root)
         return listing({entity.id: await _entity_status(req, entity.id) async for _, entity in entities})
 
@@ -159,6 +160,7 @@ async def _entity_status(req: CoreRequest, entity_id: str) -> dict[str, Any]:
 
 
 async def _own_profile(req: CoreRequest) -> Profile:
+    """Return the profile of the caller's entity. Raises InvalidRequest if the token has no entity in this namespace."""
     entity_id = req.caller.entity_id
     profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
     if profile is None:
@@ -167,13 +169,15 @@ async def _own_profile(req: CoreRequest) -> Profile:
 
 
 def _login_mount(req: CoreRequest) -> Mount | None:
-    """The auth mount that issued the caller's token. None for a token that another token has created."""
-    found = req.tenant.router.match(req.caller.path)
-    return None if found is None or found[0].entry.type.removeprefix("ns_") == "token" else found[0]
+    """Return the auth mount that issued the caller's token, or None if the token was created by another token."""
+    match = req.tenant.router.match(req.caller.path)
+    return None if match is None or match[0].entry.type.removeprefix("ns_") == "token" else match[0]
 
 
 async def _manageable(req: CoreRequest) -> tuple[Profile, Status, Authenticator]:
-    """Return the caller's profile, status and authenticator. Raises InvalidRequest if the caller cannot manage it."""
+    """Return the caller's profile, 2FA status and authenticator. Raises InvalidRequest if the caller may not manage
+    their own 2FA.
+    """
     profile = await _own_profile(req)
     status = await status_of(req.tenant, req.root, profile)
     authenticator = await _own_authenticator(req, status)
@@ -183,22 +187,27 @@ async def _manageable(req: CoreRequest) -> tuple[Profile, Status, Authenticator]
 
 
 async def _own_authenticator(req: CoreRequest, status: Status) -> Authenticator:
-    """The authenticator that the user has, or else the method for a new one. Its id is empty if it does not exist."""
+    """Return the user's enrolled authenticator, or else the self-service method in which they could enroll."""
     return status.enrolled[0] if status.enrolled else await _self_service_method(req)
 
 
 async def _self_service_method(req: CoreRequest) -> Authenticator:
+    """Return the self-service TOTP method, without a key. Its method ID is empty if the method has not been created
+    yet.
+    """
     optional = await req.tenant.identity.mfa.enforcements.get(req.root, _OPTIONAL)
     required = await req.tenant.identity.mfa.enforcements.get(req.root, _REQUIRED)
-    for id_ in (id_ for each in (optional, required) if each is not None for id_ in each.mfa_method_ids):
-        found = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, id_)
-        if found is not None and isinstance(found[1].settings, TotpSettings):
-            return Authenticator(id_, found[1].settings)
+    for id_ in (
+        id_ for enforcement in (optional, required) if enforcement is not None for id_ in enforcement.mfa_method_ids
+    ):
+        match = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, id_)
+        if match is not None and isinstance(match[1].settings, TotpSettings):
+            return Authenticator(id_, match[1].settings)
     return Authenticator("", _DEFAULT_SETTINGS)
 
 
 async def _unavailable(req: CoreRequest, profile: Profile, status: Status, authenticator: Authenticator) -> str:
-    """Why the caller cannot manage this authenticator; empty if the caller can."""
+    """Return the reason why the caller cannot manage this authenticator, or "" if the caller can."""
     assigned = status.is_assigned(authenticator.method_id)
     if assigned and not FurtherRequests(req).may("update", _GENERATE, {"method_id": authenticator.method_id}):
         return "an administrator manages the second factor for your logins"
@@ -214,7 +223,7 @@ async def _unavailable(req: CoreRequest, profile: Profile, status: Status, authe
     optional = await _optional_enforcement(req, authenticator.method_id)
     kind = mount.entry.type.removeprefix("ns_")
     enforcements = req.tenant.namespaces.mfa.matching(req.tenant.namespace, mount, profile)
-    if any(authenticator.method_id in each.mfa_method_ids for each in enforcements):
+    if any(authenticator.method_id in enforcement.mfa_method_ids for enforcement in enforcements):
         return ""
     if kind in optional.auth_method_types and authenticator.method_id in optional.mfa_method_ids:
         return ""
@@ -224,7 +233,10 @@ async def _unavailable(req: CoreRequest, profile: Profile, status: Status, authe
 
 
 async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement:
-    """The enforcement for users who have a key, as it is after an enrollment. An administrator's changes are kept."""
+    """Return the opt-in enforcement, which covers users who have a key, as it should be stored after an enrollment.
+
+    An administrator's changes to it are preserved.
+    """
     stored = await req.tenant.identity.mfa.enforcements.get(req.root, _OPTIONAL)
     if stored is None:
         return Enforcement(new_id(), _OPTIONAL, (method_id,), auth_method_types=PERSONAL_AUTH_TYPES, with_key_only=True)
@@ -234,10 +246,10 @@ async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement
 
 
 async def provision(req: CoreRequest) -> str:
-    """Create the self-service method and its enforcement if they are missing, and return the id of the method.
+    """Create the self-service method and its enforcement if they are missing, and return the method ID.
 
-    This needs no permission: it only affects users who have a key for the method. A method that merely has the usual
-    name is not reused, because it may have keys that nobody expects to be enforced, or serve another purpose.
+    This needs no permission, because it only affects users who have a key for the method. A method that merely has the
+    default name is not reused, because it may have keys that nobody expects to be enforced, or serve another purpose.
     """
     tenant, store = req.tenant, req.tenant.identity.mfa
     method_id = (await _self_service_method(req)).method_id
@@ -253,27 +265,29 @@ async def provision(req: CoreRequest) -> str:
 
 
 def _verify(req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> Secret:
-    """Verify a code, and return the secret with the code marked as used.
+    """Verify a TOTP or recovery code, and return the secret with the code marked as used. Raises InvalidRequest on
+    failure.
 
-    The limit of logins alone would allow a stolen token 14,400 guesses a day, and let it block the user's logins for as
-    long as it is valid. A second, stricter limit therefore applies here.
+    The attempt limit for logins alone would allow a stolen token 14,400 guesses a day, and let it block the user's
+    logins for as long as it is valid. A second, stricter limit therefore applies here.
     """
     if authenticator.secret is None:
         raise InvalidRequest("two-factor authentication is off")
     if not code:
         raise InvalidRequest("current_code is required: a code from your authenticator, or a recovery code")
     factors = req.tenant.namespaces.mfa.logins.factors
-    attempts = "current_code", profile.id
+    attempts_key = "current_code", profile.id
     try:
-        factors.try_once(attempts, _MAX_WRONG_CODES, _WRONG_CODES_WAIT_SECONDS)
+        factors.try_once(attempts_key, _MAX_WRONG_CODES, _WRONG_CODES_WAIT_SECONDS)
         proof = factors.check(authenticator.method_id, authenticator.settings, profile.id, authenticator.secret, code)
-    except Refused as refused:
-        raise InvalidRequest(f"current_code was not accepted: {refused}") from None
-    factors.tries.pop(attempts, None)
+    except Refused as error:
+        raise InvalidRequest(f"current_code was not accepted: {error}") from None
+    factors.tries.pop(attempts_key, None)
     return proof.applied_to(authenticator.secret)
 
 
 def _save_with_recovery_codes(req: CoreRequest, profile: Profile, method_id: str, secret: Secret) -> dict[str, Any]:
+    """Store ``secret`` with new recovery codes, and return the response data that contains them."""
     codes, hashes = recovery_codes.generate()
     req.tenant.identity.mfa.secrets(method_id).put(req.root, profile.id, replace(secret, recovery_hashes=hashes))
     return {"recovery_codes": codes}

@@ -30,7 +30,9 @@ class Authenticator:
     secret: Secret | None = None
 
     async def generate(self, namespace: Namespace, profile: Profile, mount: Mount | None) -> tuple[Totp, Response]:
-        """Generate a key without storing it, and the response that shows it. ``mount`` is that of the user's login."""
+        """Generate a key without storing it, and return it with a response that has its URL and QR code. ``mount`` is
+        the user's auth mount.
+        """
         totp, account = self.settings.new_key(), _account_name(namespace, profile, mount)
         response = await show_key(totp.url(self.settings.issuer, account), self.settings.qr_size)
         response.data.update(key=totp.key, account_name=account)
@@ -39,8 +41,11 @@ class Authenticator:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """``enforcements`` apply to at least one of the user's logins. ``authenticators`` are their TOTP methods, by id.
-    ``external``: whether one of them requires Duo, Okta or PingID."""
+    """A user's 2FA status.
+
+    ``enforcements`` apply to at least one of the user's logins, and ``authenticators`` are their TOTP methods, by ID.
+    ``external`` is true if one of the enforcements requires Duo, Okta or PingID.
+    """
 
     enforcements: tuple[Enforcement, ...]
     authenticators: dict[str, Authenticator]
@@ -48,26 +53,28 @@ class Status:
 
     @property
     def enrolled(self) -> list[Authenticator]:
-        return [each for each in self.authenticators.values() if each.secret is not None]
+        """The authenticators for which the user has a key."""
+        return [auth for auth in self.authenticators.values() if auth.secret is not None]
 
     def requiring(self, method_id: str) -> list[Enforcement]:
-        """The enforcements with this method that also apply if the user has no key."""
-        return [each for each in self.enforcements if not each.with_key_only and method_id in each.mfa_method_ids]
+        """Return the enforcements that use this method and apply even if the user has no key."""
+        return [rule for rule in self.enforcements if not rule.with_key_only and method_id in rule.mfa_method_ids]
 
     def is_assigned(self, method_id: str) -> bool:
-        """Whether an enforcement relies on administrators to decide who gets a key for this method."""
-        return any(not each.self_enrollment for each in self.requiring(method_id))
+        """Return whether an enforcement relies on administrators to assign keys for this method."""
+        return any(not enforcement.self_enrollment for enforcement in self.requiring(method_id))
 
     def wire(self) -> dict[str, Any]:
+        """Return the status as response data."""
         return {
             "enabled": bool(self.enrolled) or self.external,
-            "required": any(not each.with_key_only for each in self.enforcements),
-            "recovery_codes_remaining": sum(len(each.secret.recovery_hashes) for each in self.enrolled if each.secret),
+            "required": any(not rule.with_key_only for rule in self.enforcements),
+            "recovery_codes_remaining": sum(len(auth.secret.recovery_hashes) for auth in self.enrolled if auth.secret),
         }
 
 
 async def status_of(tenant: Tenant, view: ReadView, profile: Profile) -> Status:
-    """Return the status of an entity, for the auth mounts on which it has an alias."""
+    """Return an entity's 2FA status, considering the auth mounts on which it has an alias."""
     mfa = tenant.namespaces.mfa
     enforcements = {
         enforcement.id: enforcement
@@ -78,9 +85,9 @@ async def status_of(tenant: Tenant, view: ReadView, profile: Profile) -> Status:
     authenticators, external = {}, False
     for enforcement in enforcements.values():
         for id_ in enforcement.mfa_method_ids:
-            if (found := await mfa.method(view, tenant.namespace, id_)) is None:
+            if (match := await mfa.method(view, tenant.namespace, id_)) is None:
                 continue
-            if isinstance(settings := found[1].settings, TotpSettings):
+            if isinstance(settings := match[1].settings, TotpSettings):
                 secret = await tenant.identity.mfa.secrets(id_).get(view, profile.id)
                 authenticators[id_] = Authenticator(id_, settings, secret)
             elif not enforcement.with_key_only:
@@ -91,22 +98,24 @@ async def status_of(tenant: Tenant, view: ReadView, profile: Profile) -> Status:
 async def enrollable_at_login(
     tenant: Tenant, view: ReadView, mount: Mount, profile: Profile | None
 ) -> dict[str, Authenticator]:
-    """The methods, by id, for which a user may set up a key during a login through ``mount``.
+    """Return the TOTP methods, by ID, in which a user may enroll during a login through ``mount``.
 
-    The user has only shown the first factor, so this is never possible for a user who already has a second one.
+    The user has only passed the first factor, so enrollment is never allowed for a user who already has a second one.
     """
     matching = tenant.namespaces.mfa.matching(tenant.namespace, mount, profile)
-    ids = {id_ for each in matching if each.self_enrollment for id_ in each.mfa_method_ids}
+    ids = {id_ for rule in matching if rule.self_enrollment for id_ in rule.mfa_method_ids}
     if profile is None or not ids:
         return {}
     status = await status_of(tenant, view, profile)
     if status.enrolled or status.external:
         return {}
-    return {id_: each for id_, each in status.authenticators.items() if id_ in ids and not status.is_assigned(id_)}
+    return {id_: auth for id_, auth in status.authenticators.items() if id_ in ids and not status.is_assigned(id_)}
 
 
 def _account_name(namespace: Namespace, profile: Profile, mount: Mount | None) -> str:
-    """The name that an authenticator shows: the entity's, or the login name if the entity's was generated."""
+    """Return the account name that an authenticator app displays: the entity name, or the login name if the entity name
+    was generated.
+    """
     name = profile.entity.name
     if _GENERATED_NAME.fullmatch(name) and profile.aliases:
         alias = profile.aliases.get(mount.entry.accessor if mount else "") or profile.entity.aliases[0]

@@ -15,7 +15,7 @@ from .records import Enforcement, Method, Secret
 
 
 class MfaStore:
-    """``prefix`` is that of the namespace's keys."""
+    """The MFA methods, enforcements and TOTP keys of one namespace, whose storage prefix is ``prefix``."""
 
     def __init__(self, prefix: str) -> None:
         self.methods = Folder(f"{prefix}identity/mfa/method/", Method)
@@ -23,14 +23,16 @@ class MfaStore:
         self._secrets = f"{prefix}identity/mfa/totp/"
 
     def secrets(self, method_id: str) -> Folder[Secret]:
-        """The keys for a TOTP method, by the ids of their entities."""
+        """Return the collection of users' keys for a TOTP method, keyed by entity ID."""
         return Folder(f"{self._secrets}{method_id}/", Secret)
 
-    async def move_secrets(self, view: View, entity_id: str, into: str = "") -> None:
-        """Remove the secrets of an entity. If ``into`` is another entity, it gets those that it does not have yet."""
+    async def move_secrets(self, view: View, entity_id: str, target_id: str = "") -> None:
+        """Delete an entity's TOTP keys. If ``target_id`` is given, that entity receives the keys for the methods for
+        which it has none.
+        """
         for folder in await view.list(self._secrets):
-            old, new = f"{self._secrets}{folder}{entity_id}", f"{self._secrets}{folder}{into}"
+            old, new = f"{self._secrets}{folder}{entity_id}", f"{self._secrets}{folder}{target_id}"
             if (raw := await view.get(old)) is not None:
                 view.delete(old)
-                if into and await view.get(new) is None:
+                if target_id and await view.get(new) is None:
                     view.put(new, raw)

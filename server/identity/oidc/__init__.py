@@ -1,9 +1,9 @@
 """``identity/oidc``: identity tokens, and an OpenID provider for other applications.
 
-Identity tokens are in ``keys.py``, ``roles.py`` (with token and introspect) and ``wellknown.py`` (with the issuer). The
-provider is in ``clients.py``, ``assignments.py``, ``scopes.py`` and ``providers.py``, and its logins are in
-``authorize.py`` and ``token.py`` (with userinfo). ``signing.py`` and ``template.py`` are free of I/O. ``records.py``
-has the stored records.
+Identity tokens are implemented in ``keys.py``, ``roles.py`` (including token and introspect) and ``wellknown.py``
+(including the issuer). The provider is configured in ``clients.py``, ``assignments.py``, ``scopes.py`` and
+``providers.py``, and its flows are in ``authorize.py`` and ``token.py`` (including userinfo). ``signing.py`` and
+``template.py`` do no I/O. ``records.py`` defines the stored records.
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ class OidcRoutes(RoleRoutes, TokenRoutes):
 
 
 def enders(router: Router, expiry: Expiry) -> Mapping[str, End]:
-    """The handlers for the expiry index of a namespace, by kind: they rotate keys, and delete unused codes."""
+    """Return the OIDC handlers for a namespace's expiry index, by entry kind. They rotate keys and delete unused
+    authorization codes.
+    """
 
     def engine(txn: Transaction) -> tuple[OidcRoutes, PrefixView]:
         mount = router.get("identity/")
@@ -35,11 +37,11 @@ def enders(router: Router, expiry: Expiry) -> Mapping[str, End]:
 
     async def rotate(txn: Transaction, name: str) -> None:
         routes, view = engine(txn)
-        if when := await routes.rotate_due(view, name):
-            expiry.add(txn, when, ROTATION, name)
+        if next_rotation := await routes.rotate_due(view, name):
+            expiry.add(txn, next_rotation, ROTATION, name)
 
-    async def forget(txn: Transaction, name: str) -> None:
+    async def delete_code(txn: Transaction, name: str) -> None:
         routes, view = engine(txn)
         routes.oidc.codes.delete(view, name)
 
-    return {ROTATION: rotate, CODE_KIND: forget}
+    return {ROTATION: rotate, CODE_KIND: delete_code}

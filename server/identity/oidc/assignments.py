@@ -19,7 +19,7 @@ class AssignmentParams(Name, fields_of=Assignment): ...
 class AssignmentRoutes(OidcEngine):
     @update("oidc/assignment/{name}", exists="oidc_exists")
     async def write_oidc_assignment(self, req: CoreRequest, p: AssignmentParams) -> None:
-        """Create or change an assignment. Its entities and groups may log in to the clients that use it."""
+        """Create or update an assignment. Its entities and groups may log in to the clients that use it."""
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'modification of assignment "{p.name}" not allowed')
         old = await self.oidc.assignments.get(req.storage, p.name) or Assignment()
@@ -27,7 +27,7 @@ class AssignmentRoutes(OidcEngine):
 
     @delete("oidc/assignment/{name}", loses="nothing")
     async def delete_oidc_assignment(self, req: CoreRequest, p: Name) -> None:
-        """Delete an assignment. No client may use it."""
+        """Delete an assignment. Fails if a client still uses it."""
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'deletion of assignment "{p.name}" not allowed')
         clients = self.oidc.clients.items(req.storage)
@@ -36,7 +36,7 @@ class AssignmentRoutes(OidcEngine):
         self.oidc.assignments.delete(req.storage, p.name)
 
     async def is_assigned(self, view: ReadView, client: Client, identity: Profile) -> bool:
-        """Whether the entity may log in to the client, directly or as a member of a group."""
+        """Return whether a client's assignments include the entity, directly or through a group."""
         for name in client.assignments:
             assignment = await self.oidc.assignments.get(view, name) or Assignment()
             if ANY in assignment.entity_ids or identity.id in assignment.entity_ids:

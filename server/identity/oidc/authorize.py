@@ -1,8 +1,8 @@
-"""``identity/oidc/provider/NAME/authorize``: issues an authorization code for an application after the user's login.
+"""``identity/oidc/provider/NAME/authorize``: issues an authorization code to an application for a logged-in user.
 
 The checks and errors follow OpenID Connect Core 1.0 (section 3.1.2) and PKCE (RFC 7636). Vault adds three error codes
-that tell its web page not to redirect the user: ``invalid_client_id``, ``invalid_redirect_uri`` and
-``max_age_violation``. After the last one, the user has to log in again.
+on which its UI does not redirect the user: ``invalid_client_id``, ``invalid_redirect_uri`` and ``max_age_violation``.
+After the last one, the user has to log in again.
 """
 
 from __future__ import annotations
@@ -53,20 +53,22 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     @read("oidc/provider/{name}/authorize", writes=True)
     @update("oidc/provider/{name}/authorize")
     async def authorize_oidc(self, req: CoreRequest, p: AuthorizeParams) -> Response:
-        """Create a code for the caller, with which the application can get the caller's ID token."""
+        """Issue an authorization code, which the application can exchange for the caller's ID token."""
         try:
             code = await self._authorize(req, p)
-        except Refusal as refusal:
-            return refusal.response(state=p.state)
-        text = random_id(_CODE_LENGTH)
-        name = code_name(text)
+        except Refusal as error:
+            return error.response(state=p.state)
+        raw_code = random_id(_CODE_LENGTH)
+        name = code_name(raw_code)
         self.oidc.codes.put(req.storage, name, code)
         req.tenant.expiry.add(req.root, code.expires, CODE_KIND, name)
-        return Response(data={"code": text, "state": p.state}, bare=True)
+        return Response(data={"code": raw_code, "state": p.state}, bare=True)
 
     async def _authorize(self, req: CoreRequest, p: AuthorizeParams) -> Code:
-        """Validate the request, and return the record for the code. Raises Refusal."""
-        # checked first, because an unverified client must not get a redirect
+        """Validate an authorization request, and return the record to store for its code. Raises OAuthError if it is
+        invalid.
+        """
+        # Checked first, because the user must not be redirected to an unverified client.
         client = await self._client(req.storage, p)
         if p.request:
             raise Refusal("request_not_supported", "request parameter is not supported")
@@ -111,6 +113,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         )
 
     async def _client(self, view: ReadView, p: AuthorizeParams) -> Client:
+        """Return the requesting client. Raises OAuthError if the client ID or redirect URI is invalid."""
         if not p.client_id:
             raise Refusal("invalid_client_id", "client_id parameter is required")
         client = await self.client_of(view, p.client_id)
@@ -123,6 +126,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         return client
 
     async def _caller(self, req: CoreRequest) -> Profile:
+        """Return the profile of the caller's entity. Raises OAuthError if there is none or it is disabled."""
         if not req.caller.entity_id:
             raise Refusal("access_denied", "identity entity must be associated with the request")
         identity = await self.identity(req, req.caller.entity_id)
@@ -131,6 +135,9 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         return identity
 
     def _check_challenge(self, client: Client, p: AuthorizeParams) -> None:
+        """Validate the PKCE code challenge, which is required for public clients. Raises OAuthError if it is
+        invalid.
+        """
         if not p.code_challenge:
             if client.client_type == PUBLIC:
                 raise Refusal("invalid_request", "PKCE is required for public clients")
@@ -140,9 +147,9 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         if not _CHALLENGE.fullmatch(p.code_challenge):
             raise Refusal("invalid_request", "invalid code_challenge")
 
-    async def take_code(self, req: CoreRequest, text: str) -> Code | None:
-        """Redeem a code, which then becomes invalid. Returns None if the code is unknown or expired."""
-        name = code_name(text)
+    async def take_code(self, req: CoreRequest, raw_code: str) -> Code | None:
+        """Redeem an authorization code, which invalidates it. Returns None if the code is unknown or has expired."""
+        name = code_name(raw_code)
         code = await self.oidc.codes.get(req.storage, name)
         if code is not None:
             self.oidc.codes.delete(req.storage, name)
@@ -150,21 +157,23 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         return None if code is None or code.expires <= self.clock.time() else code
 
 
-def code_name(text: str) -> str:
-    """The name under which a code is stored. It is a hash, because names in the store are not encrypted."""
-    return hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()
+def code_name(raw_code: str) -> str:
+    """Return the storage name of an authorization code. It is a hash, because storage keys are not encrypted."""
+    return hashlib.sha256(raw_code.encode("utf-8", "surrogatepass")).hexdigest()
 
 
 def is_redirect(uri: str, allowed: tuple[str, ...]) -> bool:
-    """Whether ``uri`` is in ``allowed``. For loopback addresses, any port is allowed (RFC 8252, 7.3)."""
+    """Return whether the redirect URI is in ``allowed``. For loopback addresses, any port matches (RFC 8252 section
+    7.3).
+    """
     if uri in allowed:
         return True
-    found = _without_port(uri)
-    return found is not None and any(_without_port(each) == found for each in allowed)
+    loopback = _without_port(uri)
+    return loopback is not None and any(_without_port(candidate) == loopback for candidate in allowed)
 
 
 def _without_port(uri: str) -> urllib.parse.SplitResult | None:
-    """A loopback URI without its port; None for any other URI."""
+    """Return a parsed loopback URI without its port, or None for any other URI."""
     try:
         parts = urllib.parse.urlsplit(uri)
         _ = parts.port  # raises an exception for an invalid port

@@ -1,4 +1,4 @@
-"""``identity/oidc/client``: applications whose users log in here (RFC 6749, section 2)."""
+"""``identity/oidc/client``: applications that authenticate their users with this server (RFC 6749 section 2)."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ class ClientRoutes(KeyRoutes):
 
     @update("oidc/client/{name}", exists="oidc_exists")
     async def write_oidc_client(self, req: CoreRequest, p: ClientParams) -> None:
-        """Create or change a client. Its id and secret are generated once and do not change."""
+        """Create or update a client. Its ID and secret are generated once and never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
-        given = changes(p)
+        updates = changes(p)
         if old is not None:
             for name in ("key", "client_type"):
-                if given.get(name, getattr(old, name)) != getattr(old, name):
+                if updates.get(name, getattr(old, name)) != getattr(old, name):
                     raise InvalidRequest(f"{name} modification is not allowed")
-        client = replace(old or Client(), **given)
+        client = replace(old or Client(), **updates)
         if client.client_type not in (CONFIDENTIAL, PUBLIC):
             raise InvalidRequest(f'invalid client_type "{client.client_type[:32]}"')
         if client.client_credentials and client.client_type == PUBLIC:
@@ -63,6 +63,7 @@ class ClientRoutes(KeyRoutes):
             self.oidc.clients.put(req.storage, p.name, client)
 
     def add_client(self, view: View, name: str, client: Client) -> None:
+        """Store a new client, and index it by client ID and signing key."""
         view.put(_CLIENT_IDS + client.client_id, name.encode(), new=True)
         self.use(view, client.key, "clients", name)
         self.oidc.clients.put(view, name, client)
@@ -79,10 +80,11 @@ class ClientRoutes(KeyRoutes):
     @list_("oidc/client")
     async def list_oidc_clients(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List clients with their settings."""
-        shown = existing({name: _shown(client) async for name, client in self.oidc.clients.items(req.storage)})
-        return {"keys": list(shown), "key_info": shown}
+        info = existing({name: _shown(client) async for name, client in self.oidc.clients.items(req.storage)})
+        return {"keys": list(info), "key_info": info}
 
     async def client_of(self, view: ReadView, client_id: str) -> Client | None:
+        """Return the client with this client ID, or None."""
         name = await view.get(_CLIENT_IDS + client_id) if client_id.isalnum() else None
         return None if name is None else await self.oidc.clients.get(view, name.decode())
 

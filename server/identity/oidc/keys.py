@@ -1,7 +1,7 @@
 """``identity/oidc/key``: named keys and their rotation.
 
-A key has a pair for signing, and the next pair, whose public key is already published. After a rotation, the old public
-key stays published until all tokens that it has signed are expired.
+A named key has a signing key pair and the next pair, whose public key is already published. After a rotation, the old
+public key stays published until all tokens that it signed have expired.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class RotateParams(Name):
 class KeyRoutes(OidcEngine):
     @update("oidc/key/{name}", exists="oidc_exists")
     async def write_oidc_key(self, req: CoreRequest, p: KeyParams) -> None:
-        """Create or change a named key. If the algorithm changes, new signing keys are generated."""
+        """Create or update a named key. If the algorithm changes, new signing keys are generated."""
         stored = await self.oidc.keys.get(req.storage, p.name)
         old = stored or Key()
         key = old.changed(p)
@@ -60,7 +60,7 @@ class KeyRoutes(OidcEngine):
 
     @delete("oidc/key/{name}", loses="details")
     async def delete_oidc_key(self, req: CoreRequest, p: Name) -> None:
-        """Delete a named key. No role or client may use it."""
+        """Delete a named key. Fails if a role or client still uses it."""
         if p.name in self.oidc.keys.builtin:
             raise InvalidRequest(f'deletion of key "{p.name}" not allowed')
         for kind in ("roles", "clients"):
@@ -79,7 +79,9 @@ class KeyRoutes(OidcEngine):
         self._save(req, p.name, key, await self._rotated(key, ttl))
 
     async def signer(self, req: CoreRequest, name: str) -> Key | None:
-        """The named key for a role or client. The default key is created on first use."""
+        """Return the named key for a role or client, or None. The default key's key pairs are generated on first
+        use.
+        """
         key = await self.oidc.keys.get(req.storage, name)
         if key is not None and key.signing is None:
             old, key = key, await _fill(replace(key, next_rotation=self.clock.time() + key.rotation_period))
@@ -96,12 +98,16 @@ class KeyRoutes(OidcEngine):
         return key.next_rotation
 
     async def _rotated(self, key: Key, verification_ttl: int) -> Key:
+        """Return a rotated copy of ``key``, in which the old public key stays published for ``verification_ttl``
+        seconds.
+        """
         now = self.clock.time()
         if key.signing is not None:  # the default key has no pairs before its first use
             key = _retire(key, now + verification_ttl, now, key.following)
         return replace(await _fill(key), next_rotation=now + key.rotation_period)
 
     def _save(self, req: CoreRequest, name: str, old: Key, key: Key) -> None:
+        """Store a named key, and reschedule its rotation in the expiry index if the time has changed."""
         if key.next_rotation != old.next_rotation:
             if old.next_rotation:
                 req.tenant.expiry.remove(req.root, old.next_rotation, ROTATION, name)
@@ -109,29 +115,34 @@ class KeyRoutes(OidcEngine):
         self.oidc.keys.put(req.storage, name, key)
 
     async def _check_lifetimes(self, view: View, name: str, verification_ttl: int) -> None:
-        """Raises InvalidRequest if tokens could live longer than the published key."""
-        users: tuple[tuple[str, str, str, Folder[Any]], ...] = (
+        """Raise InvalidRequest if a role or client that uses the key issues tokens that would outlive
+        ``verification_ttl``.
+        """
+        referrers: tuple[tuple[str, str, str, Folder[Any]], ...] = (
             ("roles", "ttl", "a token ttl", self.oidc.roles),
             ("clients", "id_token_ttl", "an id_token_ttl", self.oidc.clients),
         )
-        for kind, ttl, what, folder in users:
-            for user in await self.users(view, name, kind):
-                if getattr(await folder.get(view, user), ttl, 0) > verification_ttl:
+        for kind, ttl_field, label, folder in referrers:
+            for referrer in await self.users(view, name, kind):
+                if getattr(await folder.get(view, referrer), ttl_field, 0) > verification_ttl:
                     raise InvalidRequest(
                         f'unable to update key "{name}" because it is currently referenced by one or more {kind} '
-                        f"with {what} greater than {verification_ttl} seconds"
+                        f"with {label} greater than {verification_ttl} seconds"
                     )
 
 
 def _retire(key: Key, until: float, now: float, successor: signing.Pair | None = None) -> Key:
-    """Retire the signing pair of a key. Without a successor, the unused next pair is discarded too."""
+    """Retire a key's signing pair, keeping its public key published until ``until``.
+
+    ``successor`` becomes the signing pair. Without one, the unused next pair is discarded too.
+    """
     assert key.signing is not None
-    retired = (*((end, jwk) for end, jwk in key.retired if end > now), (until, key.signing.jwk))
+    retired = (*((expires, jwk) for expires, jwk in key.retired if expires > now), (until, key.signing.jwk))
     return replace(key, signing=successor, following=None, retired=retired)
 
 
 async def _fill(key: Key) -> Key:
-    """Generate the missing pairs of a key."""
+    """Return ``key`` with its signing pair and next pair generated, if they are missing."""
 
     async def pair() -> signing.Pair:
         return await asyncio.to_thread(signing.generate, key.algorithm)

@@ -31,7 +31,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
 
     @update("oidc/provider/{name}", exists="oidc_exists")
     async def write_oidc_provider(self, req: CoreRequest, p: ProviderParams) -> Response | None:
-        """Create or change a provider."""
+        """Create or update a provider."""
         provider = replace(await self.oidc.providers.get(req.storage, p.name) or Provider(), **changes(p))
         check_issuer(provider.issuer)
         for scope in provider.scopes_supported:
@@ -40,9 +40,11 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         self.oidc.providers.put(req.storage, p.name, provider)
         warnings = [ISSUER_WARNING] if provider.issuer else []
         if conflicts := await self.conflicts(req.storage, provider.scopes_supported):
-            which = ", ".join(f'conflict "{claim}" in scopes "{one}", "{two}"' for claim, one, two in conflicts)
+            details = ", ".join(
+                f'conflict "{claim}" in scopes "{first}", "{second}"' for claim, first, second in conflicts
+            )
             warnings.append(
-                f"Found scope templates with conflicting top-level keys: {which}. This may result in an error if the "
+                f"Found scope templates with conflicting top-level keys: {details}. This may result in an error if the "
                 "scopes are requested in an OIDC Authentication Request."
             )
         return Response(warnings=warnings) if warnings else None
@@ -57,16 +59,16 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
     @list_("oidc/provider")
     async def list_oidc_providers(self, req: CoreRequest, p: ProviderList) -> dict[str, Any]:
         """List providers with their settings."""
-        found = {
+        info = {
             name: _shown(req, name, provider)
             async for name, provider in self.oidc.providers.items(req.storage)
             if not p.allowed_client_id or provider.allows(p.allowed_client_id)
         }
-        return {"keys": list(found), "key_info": found}
+        return {"keys": list(info), "key_info": info}
 
     @read("oidc/provider/{name}/.well-known/keys", auth=False)
     async def read_oidc_provider_keys(self, req: CoreRequest, p: Name) -> Response:
-        """Read the public keys for ID tokens of a provider, as a JWK set."""
+        """Read the public keys that verify a provider's ID tokens, as a JWK set."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))
         if ANY in provider.allowed_client_ids:
             names = await self.used_keys(req.storage, "clients")
@@ -101,7 +103,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
 
 
 def provider_issuer(req: CoreRequest, name: str, provider: Provider) -> str:
-    """The ``iss`` claim of a provider's ID tokens. Its documents and endpoints are below this URL."""
+    """Return the ``iss`` claim of a provider's ID tokens, which is also the base URL of its documents and endpoints."""
     return address(req, provider.issuer, f"/provider/{name}")
 
 

@@ -36,7 +36,8 @@ class Key(Settings):
     next_rotation: float = 0.0
     signing: Pair | None = None  # None for the default key before its first use
     following: Pair | None = None
-    retired: tuple[tuple[float, Mapping[str, str]], ...] = ()  # the end of its publication, and the JWK
+    # pairs of the time until which a JWK is published, and the JWK
+    retired: tuple[tuple[float, Mapping[str, str]], ...] = ()
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -47,11 +48,14 @@ class Key(Settings):
         return from_stored(cls, values)
 
     def jwks(self, now: float) -> list[Mapping[str, str]]:
-        """The public keys with which tokens of this key can be verified."""
+        """Return the public keys that currently verify this key's tokens: the current, next and unexpired retired
+        ones.
+        """
         current = [pair.jwk for pair in (self.signing, self.following) if pair]
         return current + [jwk for until, jwk in self.retired if until > now]
 
     def allows(self, client_id: str) -> bool:
+        """Return whether the role or client with this client ID may sign with the key."""
         return ANY in self.allowed_client_ids or client_id in self.allowed_client_ids
 
 
@@ -86,7 +90,7 @@ class Scope(Settings):
 
 @dataclass(frozen=True, slots=True)
 class Client(Settings):
-    """An application whose users log in here."""
+    """An application that authenticates its users with this server."""
 
     client_id: str = ""
     client_secret: str = field(default="", repr=False)  # empty for a public client
@@ -115,6 +119,7 @@ class Provider(Settings):
     scopes_supported: Annotated[tuple[str, ...], Field("Scopes that applications can request.")] = ()
 
     def allows(self, client_id: str) -> bool:
+        """Return whether the client with this ID may use the provider."""
         return ANY in self.allowed_client_ids or client_id in self.allowed_client_ids
 
 
@@ -135,7 +140,9 @@ class Code(Settings):
 
 
 class Folders:
-    """The records of a mount, by kind. Each mount has its own object, because decoded records are cached."""
+    """The OIDC record collections of a mount, by kind. Each mount has its own instance, because decoded records are
+    cached.
+    """
 
     def __init__(self) -> None:
         self.keys = Folder("oidc/key/", Key, {"default": Key(allowed_client_ids=(ANY,))})

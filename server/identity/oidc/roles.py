@@ -34,7 +34,7 @@ class IntrospectParams(Params):
 class RoleRoutes(KeyRoutes, WellKnownRoutes):
     @update("oidc/role/{name}", exists="oidc_exists")
     async def write_oidc_role(self, req: CoreRequest, p: RoleParams) -> None:
-        """Create or change a role for identity tokens."""
+        """Create or update a role for identity tokens."""
         old = await self.oidc.roles.get(req.storage, p.name)
         role = replace(old or Role(), **changes(p))
         role = replace(role, template=decode_text(role.template))
@@ -65,7 +65,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
 
     @read("oidc/token/{name}")
     async def read_oidc_token(self, req: CoreRequest, p: Name) -> dict[str, Any]:
-        """Get an identity token from a role: a signed JWT that identifies the caller."""
+        """Generate an identity token for a role: a signed JWT that identifies the caller."""
         role = await self.oidc.roles.get(req.storage, p.name)
         if role is None:
             raise InvalidRequest(f'role "{p.name}" not found')
@@ -98,7 +98,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
         return Response(data={"active": True}, bare=True)
 
     async def _verify(self, req: CoreRequest, p: IntrospectParams) -> None:
-        """Raises ValueError if the token is invalid."""
+        """Raise ValueError unless the token's signature, audience, issuer, expiry and entity are all valid."""
         jwks = await self.jwks(req.storage, await self.oidc.keys.names(req.storage))
         claims = await asyncio.to_thread(signing.verify, p.token, jwks)
         if p.client_id and claims.get("aud") != p.client_id:

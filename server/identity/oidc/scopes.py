@@ -25,7 +25,7 @@ class ScopeParams(Name, fields_of=Scope): ...
 class ScopeRoutes(OidcEngine):
     @update("oidc/scope/{name}", exists="oidc_exists")
     async def write_oidc_scope(self, req: CoreRequest, p: ScopeParams) -> None:
-        """Create or change a scope."""
+        """Create or update a scope."""
         if p.name == OPENID:
             raise InvalidRequest(f'the "{OPENID}" scope name is reserved')
         scope = (await self.oidc.scopes.get(req.storage, p.name) or Scope()).changed(p)
@@ -35,25 +35,25 @@ class ScopeRoutes(OidcEngine):
 
     @delete("oidc/scope/{name}", loses="nothing")
     async def delete_oidc_scope(self, req: CoreRequest, p: Name) -> None:
-        """Delete a scope. No provider may support it."""
+        """Delete a scope. Fails if a provider still supports it."""
         providers = self.oidc.providers.items(req.storage)
         users = [name async for name, provider in providers if p.name in provider.scopes_supported]
         check_unused("scope", p.name, "providers", users)
         self.oidc.scopes.delete(req.storage, p.name)
 
     async def conflicts(self, view: ReadView, scopes: Iterable[str]) -> list[tuple[str, str, str]]:
-        """Claims that are set by more than one scope: each claim with its two scopes."""
-        setters: dict[str, str] = {}
-        found = []
+        """Return a (claim, first scope, second scope) tuple for each claim that more than one of ``scopes`` sets."""
+        scope_by_claim: dict[str, str] = {}
+        conflicts = []
         for name in scopes:
             scope = await self.oidc.scopes.get(view, name)
             claims = template.claims_of(scope.template) if scope else {}
-            found += [(claim, setters[claim], name) for claim in claims if claim in setters]
-            setters |= dict.fromkeys(claims, name)
-        return found
+            conflicts += [(claim, scope_by_claim[claim], name) for claim in claims if claim in scope_by_claim]
+            scope_by_claim |= dict.fromkeys(claims, name)
+        return conflicts
 
     async def scope_claims(self, view: ReadView, scopes: Iterable[str], identity: Profile) -> dict[str, Any]:
-        """The claims of some scopes for an entity. Raises Refusal."""
+        """Render the claims of ``scopes`` for an entity. Raises OAuthError if a template cannot be rendered."""
         claims: dict[str, Any] = {}
         for name in scopes:
             scope = await self.oidc.scopes.get(view, name) or Scope()

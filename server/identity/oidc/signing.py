@@ -44,7 +44,7 @@ def generate(algorithm: str) -> Pair:
 
 
 def of_jwk(jwk: Mapping[str, str]) -> Pair:
-    """The key pair of a private JWK with ``kid`` and ``alg``. Raises ValueError."""
+    """Build a key pair from a private JWK with ``kid`` and ``alg``. Raises ValueError if it is not one."""
     from jwt import PyJWTError
 
     try:
@@ -54,6 +54,7 @@ def of_jwk(jwk: Mapping[str, str]) -> Pair:
 
 
 def _pair(private: Any, algorithm: str, kid: str) -> Pair:
+    """Build a key pair from a private key object, serializing it to PEM and its public key to a JWK."""
     from cryptography.hazmat.primitives import serialization
     from jwt import get_algorithm_by_name
 
@@ -70,13 +71,16 @@ def sign(pair: Pair, claims: Mapping[str, Any]) -> str:
     import jwt
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-    key: Any = load_pem_private_key(pair.private.encode(), None, unsafe_skip_rsa_key_validation=True)  # generated here
+    # Validation can be skipped, because the key comes from our own storage.
+    key: Any = load_pem_private_key(pair.private.encode(), None, unsafe_skip_rsa_key_validation=True)
     return jwt.encode(dict(claims), key, pair.jwk["alg"], headers={"kid": pair.kid, "typ": None})
 
 
 def verify(token: str, jwks: Iterable[Mapping[str, str]]) -> dict[str, Any]:
-    """Verify the signature of a token with one of the keys, and return its claims. The claims are not checked. Raises
-    ValueError."""
+    """Verify a token's signature with one of the keys, and return its claims without checking them.
+
+    Raises ValueError if the token is malformed or the signature does not match.
+    """
     try:
         jws = Jws.parse(token)
     except ValueError:
@@ -89,7 +93,7 @@ def verify(token: str, jwks: Iterable[Mapping[str, str]]) -> dict[str, Any]:
 
 
 def half_hash(algorithm: str, text: str) -> str:
-    """``at_hash`` or ``c_hash`` for an access token or code (OpenID Connect Core 1.0, section 3.3.2.11)."""
+    """Compute the ``at_hash`` or ``c_hash`` of an access token or code (OpenID Connect Core 1.0, section 3.3.2.11)."""
     bits = "512" if algorithm == "EdDSA" else algorithm[-3:]  # Ed25519 uses SHA-512 (RFC 8032)
     digest = hashlib.new(f"sha{bits}", text.encode()).digest()
     return for_url(digest[: len(digest) // 2])

@@ -1,6 +1,6 @@
-"""Templates for claims: JSON with directives, such as ``{"name": {{identity.entity.name}}}``.
+"""Claim templates: JSON with directives, such as ``{"name": {{identity.entity.name}}}``.
 
-A directive is replaced by a complete JSON value, which is empty if the entity does not have it.
+Each directive is replaced by a complete JSON value, which is empty if the entity has no such value.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _NOBODY: Final = Profile.of(Entity("", "", 0, 0), {}, ())
 
 
 def check(template: str) -> None:
-    """Raises InvalidRequest if a template is invalid or sets a reserved claim."""
+    """Raise InvalidRequest if a template is invalid or sets a reserved claim."""
     claims = claims_of(template)
     for claim in RESERVED:
         if claim in claims:
@@ -27,23 +27,28 @@ def check(template: str) -> None:
 
 
 def claims_of(template: str) -> dict[str, Any]:
-    """The claims of a template, with empty values. Raises InvalidRequest."""
+    """Return the claims that a template sets, rendered for an empty entity. Raises InvalidRequest if the template is
+    invalid.
+    """
     return render(template, _NOBODY, 0)
 
 
 def render(template: str, identity: Profile, now: float) -> dict[str, Any]:
-    """The claims of a template for an entity. Raises InvalidRequest. ``now`` is in seconds since the epoch."""
+    """Render a template for an entity and return the claims. ``now`` is in seconds since the epoch.
+
+    Raises InvalidRequest if the template is invalid.
+    """
     if not template.strip():
         return {}
     first, *rest = template.split("{{")
-    filled = [first]
+    rendered = [first]
     for part in rest:
         directive, closed, plain_text = part.partition("}}")
         if not closed:
             raise InvalidRequest("error parsing template: unbalanced templating characters")
-        filled += jsontext.dumps(_value(directive.strip(), identity, now)).decode(), plain_text
+        rendered += jsontext.dumps(_value(directive.strip(), identity, now)).decode(), plain_text
     try:
-        claims = jsontext.loads("".join(filled).encode())
+        claims = jsontext.loads("".join(rendered).encode())
     except ValueError as error:
         raise InvalidRequest(f"error parsing template JSON: {error}") from None
     if not isinstance(claims, dict):
@@ -52,6 +57,7 @@ def render(template: str, identity: Profile, now: float) -> dict[str, Any]:
 
 
 def _value(directive: str, identity: Profile, now: float) -> Any:
+    """Evaluate one template directive. Raises InvalidRequest if it is unknown or malformed."""
     match directive.split("."):
         case ["time", "now"]:
             return int(now)
@@ -81,4 +87,5 @@ def _value(directive: str, identity: Profile, now: float) -> Any:
 
 
 def _metadata(metadata: Mapping[str, str], key: list[str]) -> Any:
+    """Return the metadata value for the dot-joined ``key``, or all metadata if ``key`` is empty."""
     return metadata.get(".".join(key), "") if key else dict(metadata)

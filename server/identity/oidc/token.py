@@ -26,7 +26,7 @@ from .providers import provider_issuer
 from .records import Client, Code, Key, Provider
 from .scopes import OPENID
 
-_PATH = "oidc/provider/"  # not below an auth mount, so clients cannot create tokens with this path
+_PATH = "oidc/provider/"  # not under an auth mount, so clients cannot create tokens with this path
 _UNCACHED: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}
 _GRANTS: Final = ("authorization_code", "client_credentials")
 
@@ -46,16 +46,17 @@ class TokenParams(Name):
 class TokenRoutes(AuthorizeRoutes):
     @update("oidc/provider/{name}/token", auth=False)
     async def exchange_oidc_code(self, req: CoreRequest, p: TokenParams) -> Response:
-        """Get tokens for a code, or for the client's own credentials."""
+        """Exchange an authorization code, or the client's own credentials, for tokens."""
         try:
             data = await self._exchange(req, p)
-        except Refusal as refusal:
-            if refusal.error == "invalid_client":
-                return refusal.response(401, {**_UNCACHED, "WWW-Authenticate": "Basic"})
-            return refusal.response(headers=_UNCACHED)
+        except Refusal as error:
+            if error.error == "invalid_client":
+                return error.response(401, {**_UNCACHED, "WWW-Authenticate": "Basic"})
+            return error.response(headers=_UNCACHED)
         return Response(data=data, bare=True, headers=_UNCACHED)
 
     async def _exchange(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
+        """Validate a token request and return the token response. Raises OAuthError if the request is invalid."""
         provider = await self.oidc.providers.get(req.storage, p.name)
         if provider is None:
             raise Refusal("invalid_request", "provider not found")
@@ -85,15 +86,18 @@ class TokenRoutes(AuthorizeRoutes):
         return await self._tokens(req, p, provider, client, key, code, identity)
 
     async def _authenticate(self, req: CoreRequest, p: TokenParams) -> Client:
-        """Authenticate the client. Raises Refusal if its secret is wrong and it is not a public client."""
+        """Authenticate the client with HTTP Basic credentials or request parameters.
+
+        Raises OAuthError if the client is unknown, or if it is confidential and the secret is wrong.
+        """
         client_id, secret = _basic(req.incoming.headers.get("Authorization", "")) or (p.client_id, p.client_secret)
         if not client_id:
             raise Refusal("invalid_request", "client_id parameter is required")
         client = await self.client_of(req.storage, client_id)
         if client is None:
             raise Refusal("invalid_client", "client failed to authenticate")
-        known = hmac.compare_digest(client.client_secret.encode(), secret.encode("utf-8", "surrogatepass"))
-        if client.client_type == CONFIDENTIAL and not known:
+        secret_matches = hmac.compare_digest(client.client_secret.encode(), secret.encode("utf-8", "surrogatepass"))
+        if client.client_type == CONFIDENTIAL and not secret_matches:
             raise Refusal("invalid_client", "client failed to authenticate")
         return client
 
@@ -101,12 +105,12 @@ class TokenRoutes(AuthorizeRoutes):
         self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key, code: Code,
         identity: Profile,
     ) -> dict[str, Any]:  # fmt: skip
-        """The answer to a valid code: an access token, and an ID token that says who the user is."""
+        """Build the token response for a valid code: an access token, and an ID token that identifies the user."""
         if conflicts := await self.conflicts(req.storage, code.scopes):
-            claim, one, two = conflicts[0]
+            claim, first, second = conflicts[0]
             raise Refusal(
                 "invalid_request",
-                f'found scopes with conflicting top-level claim: claim "{claim}" in scopes "{one}", "{two}"',
+                f'found scopes with conflicting top-level claim: claim "{claim}" in scopes "{first}", "{second}"',
             )
         now = self.clock.time()
         claims = await self.scope_claims(req.storage, code.scopes, identity)
@@ -129,7 +133,7 @@ class TokenRoutes(AuthorizeRoutes):
     async def _own_token(
         self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
     ) -> dict[str, Any]:
-        """A token for the application itself (RFC 6749 section 4.4), in the format of RFC 9068."""
+        """Issue an access token for the client credentials grant (RFC 6749 section 4.4), in the format of RFC 9068."""
         if OPENID not in p.scope.split():
             raise Refusal("invalid_request", f'scope parameter must contain the "{OPENID}" value')
         issuer, now = provider_issuer(req, p.name, provider), self.clock.time()
@@ -147,14 +151,17 @@ class TokenRoutes(AuthorizeRoutes):
         """Read the claims about the user to whom an access token belongs."""
         try:
             return Response(data=await self._userinfo(req, p.name), bare=True)
-        except Refusal as refusal:
-            if refusal.error == "access_denied":
-                return refusal.response(403)
-            challenge = f'Bearer error="{refusal.error}",error_description="{refusal}"'
-            status = 400 if refusal.error == "invalid_request" else 401  # RFC 6750 section 3.1
-            return refusal.response(status, {"WWW-Authenticate": challenge})
+        except Refusal as error:
+            if error.error == "access_denied":
+                return error.response(403)
+            challenge = f'Bearer error="{error.error}",error_description="{error}"'
+            status = 400 if error.error == "invalid_request" else 401  # RFC 6750 section 3.1
+            return error.response(status, {"WWW-Authenticate": challenge})
 
     async def _userinfo(self, req: CoreRequest, name: str) -> dict[str, Any]:
+        """Validate the request's access token for the provider ``name``, and return the user's claims. Raises
+        OAuthError if it is invalid.
+        """
         if req.token is None:
             raise Refusal("invalid_token", "permission denied")
         provider = await self.oidc.providers.get(req.storage, name)
@@ -179,7 +186,7 @@ class TokenRoutes(AuthorizeRoutes):
 
 
 def _path(provider: str) -> str:
-    """The path in a provider's access tokens. It identifies them as such, and names the provider."""
+    """Return the creation path of a provider's access tokens, which marks them as such and names the provider."""
     return f"{_PATH}{provider}/token"
 
 
@@ -189,7 +196,9 @@ async def _signed(key: Key, claims: dict[str, Any]) -> str:
 
 
 def _check_code(code: Code, p: TokenParams, client: Client) -> None:
-    """Raises Refusal if the code does not match the client, provider and redirect URI, or if the verifier is wrong."""
+    """Raise OAuthError if the code does not match the client, provider and redirect URI, or if the PKCE verifier is
+    wrong.
+    """
     if code.client_id != client.client_id:
         raise Refusal("invalid_grant", "authorization code was not issued to the client")
     if code.provider != p.name:
@@ -214,8 +223,9 @@ def _check_code(code: Code, p: TokenParams, client: Client) -> None:
 async def _access_token(
     req: CoreRequest, p: TokenParams, client: Client, code: Code, identity: Profile, now: float
 ) -> tuple[str, int]:
-    """Create the token with which an application can read the claims of its user. Returns its text and its lifetime in
-    seconds."""
+    """Create the batch token with which an application reads its user's claims. Returns the token and its TTL in
+    seconds.
+    """
     default, maximum = req.tenant.ttls(req.mount_point)
     lifetime = min(client.access_token_ttl or default, maximum)
     entry = TokenEntry(
@@ -231,12 +241,12 @@ async def _access_token(
             "scopes": " ".join(code.scopes),
         },
     )
-    _, text = await req.tenant.tokens.create(req.root, entry)
-    return text, lifetime
+    _, token = await req.tenant.tokens.create(req.root, entry)
+    return token, lifetime
 
 
 def _basic(header: str) -> tuple[str, str] | None:
-    """The user and password in an Authorization header (RFC 7617); None if there are none."""
+    """Return the username and password in a Basic Authorization header (RFC 7617), or None if there are none."""
     scheme, _, credentials = header.partition(" ")
     if scheme.lower() != "basic":
         return None

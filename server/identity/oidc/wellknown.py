@@ -58,10 +58,11 @@ class WellKnownRoutes(OidcEngine):
         return Response(data=document, bare=True, headers=CACHED)
 
     async def issuer(self, req: CoreRequest) -> str:
-        """The ``iss`` claim of identity tokens."""
+        """Return the ``iss`` claim of identity tokens."""
         return address(req, existing(await self.oidc.settings.get(req.storage, "issuer")).issuer, "")
 
     async def jwks(self, view: ReadView, names: Iterable[str]) -> list[Mapping[str, str]]:
+        """Return the published public keys of these named keys, as JWKs."""
         now = self.clock.time()
         keys = [await self.oidc.keys.get(view, name) for name in names]
         return [jwk for key in keys if key is not None for jwk in key.jwks(now)]
