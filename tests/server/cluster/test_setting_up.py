@@ -183,7 +183,7 @@ async def test_certificate_authority_replaced_while_it_is_read():
             rotation.changed = True
         return found.dump()
 
-    engine = SimpleNamespace(status=SimpleNamespace(last=1))
+    engine = SimpleNamespace(status=SimpleNamespace(last_index=1))
     rotation = Rotation(SimpleNamespace(read=read, engine=engine), None, 0)
     await rotation.open()
     assert await rotation.take_up()
