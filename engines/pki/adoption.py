@@ -1,7 +1,7 @@
-"""Takes over the authorities, roles, certificates and revocations of Vault and OpenBao.
+"""Migrates CAs, roles, certificates and revocations from Vault and OpenBao.
 
-Durations are in nanoseconds, except in ``config/crl``. The names of revoked certificates are in no list, so the issuer
-of each is computed from the certificate itself.
+Stored durations are in nanoseconds, except in ``config/crl``. Revoked certificates are not indexed by issuer, so the
+issuer of each is derived from the certificate itself.
 """
 
 from __future__ import annotations
@@ -51,15 +51,16 @@ _LISTS = (
     ("allowed_domains", "allowed_domains_list"), ("key_usage", "key_usage_list"),
     ("ext_key_usage", "extended_key_usage_list"), ("ou", "ou_list"), ("organization", "organization_list"),
 )  # fmt: skip
-"""Settings of roles with the names that they have had in the store."""
+"""Role settings, each with the names under which Vault versions have stored it."""
 _KNOWN = {
     *FIELDS, *(name for names in (*_TTLS, *_LISTS) for name in names), "issuer", "name",
-    "allow_base_domain", "allowed_base_domain",  # very old ones, with less names than allowed_domains
+    "allow_base_domain", "allowed_base_domain",  # Legacy fields that allow fewer names than allowed_domains.
     "no_store_metadata",  # only Vault Enterprise stores metadata
 }  # fmt: skip
 
 
 async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
+    """Migrate the Vault or OpenBao PKI mount ``old`` to ``new``, and report entries that cannot be converted."""
     authorities = await _authorities(old, new)
 
     async def save(storage: View) -> None:
@@ -67,24 +68,24 @@ async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
 
     await new.run(save)
     await _adopt_settings(engine, old, new)
-    for place in old.keys("role/"):
-        name = place.removeprefix("role/")
+    for storage_key in old.keys("role/"):
+        name = storage_key.removeprefix("role/")
         with reported(new, f"roles/{name}"):
-            stored = old.json(place)
+            stored = old.json(storage_key)
             report_unknown(new, f"roles/{name}", stored, _KNOWN)
             await new.put(ROLES + name, orjson.dumps(_role(stored)))
-    for place in old.keys("cel/role/"):
-        name = place.removeprefix("cel/role/")
+    for storage_key in old.keys("cel/role/"):
+        name = storage_key.removeprefix("cel/role/")
         with reported(new, f"cel/roles/{name}"):
-            stored = old.json(place)
+            stored = old.json(storage_key)
             program = stored.get("validation_program") or stored["cel_program"]
             program = stored_program(program, {"now", *engine.schema.names})
             await new.put(CEL_ROLES + name, orjson.dumps(program))
-    for place in old.keys("certs/"):
-        await new.put(CERTIFICATES + storage_name(place.removeprefix("certs/")), old.get(place) or b"")
+    for storage_key in old.keys("certs/"):
+        await new.put(CERTIFICATES + storage_name(storage_key.removeprefix("certs/")), old.get(storage_key) or b"")
     await _adopt_revocations(authorities, old, new)
-    revoked = (place.replace("revoked/", "certs/", 1) for place in old.keys("revoked/"))
-    stored = sum(1 for _ in old.keys("certs/")) + sum(old.get(place) is None for place in revoked)
+    revoked = (storage_key.replace("revoked/", "certs/", 1) for storage_key in old.keys("revoked/"))
+    stored = sum(1 for _ in old.keys("certs/")) + sum(old.get(storage_key) is None for storage_key in revoked)
     await new.count("certificates", stored, CERTIFICATES)
     await adopt_acme(engine, authorities, old, new)
 
@@ -98,7 +99,8 @@ async def _authorities(old: OldMount, new: NewMount) -> Authorities:
     for id_ in old.names("config/issuer/"):
         with reported(new, f"issuer/{id_}"):
             issuers[id_] = _issuer(old.json(f"config/issuer/{id_}"), keys)
-    if not issuers and (bundle := old.json("config/ca_bundle")):  # from before a mount had several issuers
+    # Legacy layout from before mounts had multiple issuers.
+    if not issuers and (bundle := old.json("config/ca_bundle")):
         with reported(new, "config/ca"):
             parts = [bundle["private_key"], bundle["certificate"], *(bundle.get("ca_chain") or ())]
             return joined(Authorities(), await pem.bundle("\n".join(parts)))[0]
@@ -122,7 +124,7 @@ async def _key(stored: Mapping[str, Any]) -> Key:
 
 def _issuer(stored: Mapping[str, Any], keys: Mapping[str, Key]) -> Issuer:
     urls = stored.get("aia_uris")
-    usage = tuple(each for each in USAGES if stored["usage"] & _USAGES[each] == _USAGES[each])
+    usage = tuple(name for name in USAGES if stored["usage"] & _USAGES[name] == _USAGES[name])
     issuer = Issuer(
         stored["id"],
         stored["name"],
@@ -144,7 +146,7 @@ def _urls(stored: Mapping[str, Any]) -> Urls:
 
 
 def _revoked(stored: Mapping[str, Any]) -> float:
-    """The time of a revocation. Old entries have only whole seconds."""
+    """Return the revocation time in seconds since the epoch. Old entries have only whole seconds."""
     exact = parse_rfc3339(stored.get("revocation_time_utc") or "0001-01-01T00:00:00Z")
     return exact if exact > 0 else float(stored["revocation_time"])
 
@@ -155,46 +157,48 @@ async def _adopt_settings(engine: Pki, old: OldMount, new: NewMount) -> None:
     if cluster := old.json(CLUSTER):
         await new.put(CLUSTER, orjson.dumps({name: cluster.get(name) or "" for name in ("path", "aia_path")}))
     if crls := old.json("config/crl"):
-        known = {name: crls[name] for name in DEFAULTS if crls.get(name) not in (None, "")}
-        await new.put(CRL_SETTINGS, orjson.dumps(known))
-    if tidying := old.json("config/auto-tidy"):
+        crl_settings = {name: crls[name] for name in DEFAULTS if crls.get(name) not in (None, "")}
+        await new.put(CRL_SETTINGS, orjson.dumps(crl_settings))
+    if auto_tidy := old.json("config/auto-tidy"):
         settings = vars(AutoTidyFields.load({}, {})[0])
         for name in AutoTidyFields.specs:
-            value = tidying.get(name)
+            value = auto_tidy.get(name)
             if value is not None:
                 in_nanoseconds = name.endswith(("_buffer", "_duration"))
                 settings[name] = seconds(value) if in_nanoseconds else value
         settings["pause_duration"] = format_duration(int(settings["pause_duration"]))
-        kept = {name: settings[name] for name in AutoTidyFields.specs}
+        tidy_settings = {name: settings[name] for name in AutoTidyFields.specs}
 
         async def schedule(storage: View) -> None:
-            engine.schedule_tidying(storage, kept, 0.0)
+            engine.schedule_tidying(storage, tidy_settings, 0.0)
 
         await new.run(schedule)
 
 
 def _role(stored: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields of a role. Very old ones have lists as texts with commas, and durations as texts. Raises
-    InvalidRequest."""
-    given = {
+    """Convert a stored Vault role to role fields. Raises InvalidRequest if it is invalid.
+
+    Very old roles store lists as comma-separated strings, and durations as strings.
+    """
+    values = {
         name: seconds(value) if spec.wire is SECONDS and isinstance(value, int) else value
         for name, spec in RoleFields.specs.items()
         if (value := stored.get(name)) not in (None, "", [])
     }
-    given["issuer_ref"] = stored.get("issuer")
+    values["issuer_ref"] = stored.get("issuer")
     for name, duration, older in _TTLS:
-        given[name] = seconds(stored.get(duration)) or stored.get(name) or stored.get(older) or 0
+        values[name] = seconds(stored.get(duration)) or stored.get(name) or stored.get(older) or 0
     for name, listed in _LISTS:
-        given[name] = stored.get(listed) or stored.get(name) or []
-    given["allowed_ip_sans_cidr"] = [_block(each) for each in stored.get("allowed_ip_sans_cidr") or ()]
-    role, _ = RoleFields.load({name: value for name, value in given.items() if value is not None}, {})
+        values[name] = stored.get(listed) or stored.get(name) or []
+    values["allowed_ip_sans_cidr"] = [_block(cidr) for cidr in stored.get("allowed_ip_sans_cidr") or ()]
+    role, _ = RoleFields.load({name: value for name, value in values.items() if value is not None}, {})
     fields = {name: getattr(role, name) for name in FIELDS}
     complete(fields)
     return fields
 
 
 def _block(stored: Mapping[str, str] | str) -> str:
-    """A CIDR block. OpenBao has stored its address as text, and its mask as bytes."""
+    """Return a stored network in CIDR notation. OpenBao may store it as an address string and a binary mask."""
     if isinstance(stored, str):
         return stored
     bits = int.from_bytes(decode(stored["Mask"])).bit_count()
@@ -203,17 +207,17 @@ def _block(stored: Mapping[str, str] | str) -> str:
 
 async def _adopt_revocations(authorities: Authorities, old: OldMount, new: NewMount) -> None:
     changed: dict[str, str] = {}
-    for place in old.keys("revoked/"):
-        name = storage_name(place.removeprefix("revoked/"))
+    for storage_key in old.keys("revoked/"):
+        name = storage_name(storage_key.removeprefix("revoked/"))
         with reported(new, f"cert/{name}"):
-            stored = old.json(place)
+            stored = old.json(storage_key)
             der = decode(stored["certificate_bytes"])
             certificate = x509.load_der_x509_certificate(der)
             authority = known_authority(authorities, certificate, authority_of(certificate))
             revocation = Revocation(_revoked(stored), authority)
             await new.put(REVOKED + name, revocation.encode())
             await new.put(revocation.entry(name), b"-")
-            if old.get(place.replace("revoked/", "certs/", 1)) is None:
+            if old.get(storage_key.replace("revoked/", "certs/", 1)) is None:
                 await new.put(CERTIFICATES + name, der)
             changed[authority] = name
     for authority, name in changed.items():
@@ -222,7 +226,7 @@ async def _adopt_revocations(authorities: Authorities, old: OldMount, new: NewMo
 
 
 async def _continue_crl_numbers(authorities: Authorities, old: OldMount, new: NewMount) -> None:
-    """Clients refuse a CRL with a lower number than the one that they have."""
+    """Carry over each CA's CRL number, because clients reject a CRL whose number is lower than the one they have."""
     stored = old.json("crls/config") or {}
     numbers: dict[str, int] = {}
     for id_, crl in (stored.get("issuer_id_crl_map") or {}).items():

@@ -19,7 +19,7 @@ from .x509_extensions import Extensions
 
 @dataclass(frozen=True)
 class Urls:
-    """The URLs for the certificates of an issuer. ``templates``: they contain names such as ``{{issuer_id}}``."""
+    """The AIA and CRL URLs for an issuer's certificates. With ``templates``, they may contain ``{{issuer_id}}`` etc."""
 
     issuing_certificates: Annotated[tuple[str, ...], Field("URLs of the issuer's certificate.")] = ()
     crl_distribution_points: Annotated[tuple[str, ...], Field("URLs of the CRL.")] = ()
@@ -34,43 +34,43 @@ class Urls:
     def dump(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in type(self).__dataclass_fields__}
 
-    def filled(self, known: Mapping[str, str]) -> Urls:
-        """Replace each ``{{name}}`` with its value in ``known``. Raises InvalidRequest if the value is empty."""
+    def filled(self, variables: Mapping[str, str]) -> Urls:
+        """Replace each ``{{name}}`` with its value in ``variables``. Raises InvalidRequest if the value is empty."""
         if not self.templates:
             return self
         return Urls.load({
-            name: [_fill(url, known) for url in value] for name, value in self.dump().items() if name != "templates"
+            name: [_fill(url, variables) for url in value] for name, value in self.dump().items() if name != "templates"
         })  # fmt: skip
 
     @cached_property
     def extensions(self) -> Extensions:
         """The extensions with these URLs."""
-        described = [
+        descriptions = [
             x509.AccessDescription(method, x509.UniformResourceIdentifier(url))
-            for method, known in (
+            for method, urls in (
                 (AuthorityInformationAccessOID.OCSP, self.ocsp_servers),
                 (AuthorityInformationAccessOID.CA_ISSUERS, self.issuing_certificates),
             )
-            for url in known
+            for url in urls
         ]
-        found: list[tuple[x509.ExtensionType, bool]] = []
-        if described:
-            found.append((x509.AuthorityInformationAccess(described), False))
+        extensions: list[tuple[x509.ExtensionType, bool]] = []
+        if descriptions:
+            extensions.append((x509.AuthorityInformationAccess(descriptions), False))
         if self.crl_distribution_points:
-            found.append((x509.CRLDistributionPoints(distribution_points(self.crl_distribution_points)), False))
+            extensions.append((x509.CRLDistributionPoints(distribution_points(self.crl_distribution_points)), False))
         if self.delta_crl_distribution_points:
-            found.append((x509.FreshestCRL(distribution_points(self.delta_crl_distribution_points)), False))
-        return tuple(found)
+            extensions.append((x509.FreshestCRL(distribution_points(self.delta_crl_distribution_points)), False))
+        return tuple(extensions)
 
 
 def distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
     return [x509.DistributionPoint([x509.UniformResourceIdentifier(url)], None, None, None) for url in urls]
 
 
-def _fill(template: str, known: Mapping[str, str]) -> str:
-    for name, value in known.items():
-        written = "{{" + name + "}}"
-        if written in template and not value:
+def _fill(template: str, variables: Mapping[str, str]) -> str:
+    for name, value in variables.items():
+        placeholder = "{{" + name + "}}"
+        if placeholder in template and not value:
             raise InvalidRequest(f"the URL template {template[:128]} needs {name}: set it in config/cluster")
-        template = template.replace(written, value)
+        template = template.replace(placeholder, value)
     return template

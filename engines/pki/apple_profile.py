@@ -19,9 +19,10 @@ _OURS: Final = UUID("6a1b4c1e-52d5-4c8e-9d0c-4f2f0d2b7a55")
 
 
 def profile(chain: Sequence[bytes]) -> bytes:
-    """The profile for an authority's certificates in DER: its own, those above it, and last the root.
+    """Build an Apple configuration profile that installs ``chain``: DER certificates, from the CA up to the root.
 
-    It has the same id each time, so that a device replaces the one that it has."""
+    The profile ID is deterministic, so a device replaces the copy that it already has.
+    """
     payloads = [_payload(der, "root" if der == chain[-1] else "pkcs1") for der in chain]
     first = payloads[0]
     return plistlib.dumps(
@@ -45,6 +46,7 @@ def _payload(der: bytes, kind: str) -> dict[str, Any]:
 
 
 def _described(kind: str, name: str, id_: str) -> dict[str, Any]:
+    """Return the keys that every profile payload needs, with a UUID derived from ``id_``."""
     uuid = str(uuid5(_OURS, id_)).upper()
     return {
         "PayloadDisplayName": name,

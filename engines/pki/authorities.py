@@ -49,9 +49,8 @@ class UnknownReference(InvalidRequest):
 class Key:
     """A private key of the mount.
 
-    pkcs8      PKCS #8 in DER; empty if the key is outside the server
-    external   reference to a key outside the server, see ``System.external_key``
-    known      SubjectPublicKeyInfo of such a key in DER
+    ``pkcs8`` is the key as PKCS #8 DER, or empty for an external key. For an external key, ``external`` is its
+    reference (see ``System.external_key``) and ``known`` is its SubjectPublicKeyInfo in DER.
     """
 
     id: str
@@ -62,7 +61,7 @@ class Key:
 
     @cached_property
     def private(self) -> PrivateKey:
-        """The key itself. See ``Issuing.private_key`` for keys that may be outside the server."""
+        """The parsed private key. Use ``Issuing.private_key`` if the key may be external."""
         # The key was checked when it was generated or imported. For RSA, the check takes a tenth of a second.
         return cast(PrivateKey, load_der_private_key(self.pkcs8, None, unsafe_skip_rsa_key_validation=True))
 
@@ -83,9 +82,8 @@ class Key:
 class Issuer:
     """A CA certificate and its settings.
 
-    key_id    id of its private key in this mount; empty: no key, the issuer only completes chains
-    urls      URLs of this issuer; None: the URLs of the mount apply
-    revoked   time of revocation in seconds since the epoch; 0: not revoked
+    ``key_id`` is the ID of its private key in this mount; without one, the issuer only completes chains. If ``urls`` is
+    None, the mount's URLs apply. ``revoked`` is the revocation time in seconds since the epoch, or 0.
     """
 
     id: str
@@ -140,24 +138,24 @@ class Issuer:
 
     def hashes(self, algorithm: HashAlgorithm) -> tuple[bytes, bytes]:
         """Return the hashes of subject and key that identify the issuer in OCSP requests (RFC 6960, section 4.1.1)."""
-        known = self._hashes.get(algorithm.name)
-        if known is None:
+        hashes = self._hashes.get(algorithm.name)
+        if hashes is None:
             key = public_key_bits(self.spki)
-            known = _digest(algorithm, self.certificate.subject.public_bytes()), _digest(algorithm, key)
-            self._hashes[algorithm.name] = known
-        return known
+            hashes = _digest(algorithm, self.certificate.subject.public_bytes()), _digest(algorithm, key)
+            self._hashes[algorithm.name] = hashes
+        return hashes
 
     @cached_property
     def self_signed(self) -> bool:
         return self.certificate.issuer == self.certificate.subject and issued(self.certificate, self.certificate)
 
     def revoked_at(self, time: float) -> Issuer:
-        """Return the issuer as it is after its revocation: it issues nothing any more."""
-        return replace(self, revoked=time, usage=tuple(each for each in self.usage if each != ISSUING))
+        """Return a copy that is marked as revoked at ``time`` and may no longer issue certificates."""
+        return replace(self, revoked=time, usage=tuple(usage for usage in self.usage if usage != ISSUING))
 
     @cached_property
     def constraints(self) -> x509.NameConstraints | None:
-        """The names for which certificates below this one are valid. None: no limit."""
+        """The certificate's name constraints extension, or None if it has none."""
         return self._extension(x509.NameConstraints)
 
     @cached_property
@@ -179,8 +177,11 @@ class Issuer:
 
 @dataclass(frozen=True)
 class Authorities:
-    """All issuers and keys of a mount, by id. ``follows``: each new issuer with a key becomes the default. ``changed``:
-    time of the last change, in seconds since the epoch; 0: unknown."""
+    """All issuers and keys of a mount, by ID.
+
+    If ``follows`` is set, each new issuer with a key becomes the default. ``changed`` is the time of the last change in
+    seconds since the epoch, or 0 if unknown.
+    """
 
     issuers: Mapping[str, Issuer] = field(default_factory=dict)
     keys: Mapping[str, Key] = field(default_factory=dict)
@@ -190,53 +191,55 @@ class Authorities:
     changed: float = 0.0
 
     def issuer(self, ref: str) -> Issuer | None:
-        """Find an issuer. ``ref``: its id, its name, or ``default``."""
+        """Return the issuer with the ID or name ``ref`` (or ``default``), or None."""
         if ref == DEFAULT:
             return self.issuers.get(self.default_issuer)
-        return self.issuers.get(ref) or next((each for each in self.issuers.values() if each.name == ref != ""), None)
+        return self.issuers.get(ref) or next(
+            (issuer for issuer in self.issuers.values() if issuer.name == ref != ""), None
+        )
 
     def need_issuer(self, ref: str) -> Issuer:
         """Like ``issuer``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
-        found = self.issuer(ref)
-        if found is None:
+        issuer = self.issuer(ref)
+        if issuer is None:
             if ref == DEFAULT:
                 raise InvalidRequest("no default issuer currently configured")
             raise UnknownReference(f"unable to find PKI issuer for reference: {ref[:128]}")
-        return found
+        return issuer
 
     def key(self, ref: str) -> Key | None:
-        """Find a key. ``ref``: its id, its name, or ``default``."""
+        """Return the key with the ID or name ``ref`` (or ``default``), or None."""
         if ref == DEFAULT:
             return self.keys.get(self.default_key)
-        return self.keys.get(ref) or next((each for each in self.keys.values() if each.name == ref != ""), None)
+        return self.keys.get(ref) or next((key for key in self.keys.values() if key.name == ref != ""), None)
 
     def identifier(self, key: Key) -> bytes:
         """Return the subject key identifier of the issuers with this key, to which certificates below them refer; empty
         if there are none."""
-        return next((each.key_identifier for each in self.issuers.values() if each.key_id == key.id), b"")
+        return next((issuer.key_identifier for issuer in self.issuers.values() if issuer.key_id == key.id), b"")
 
     def subjects(self, key: Key) -> list[x509.Name]:
         """Return the names of the issuers with this key."""
-        return [each.certificate.subject for each in self.issuers.values() if each.key_id == key.id]
+        return [issuer.certificate.subject for issuer in self.issuers.values() if issuer.key_id == key.id]
 
     def need_key(self, ref: str) -> Key:
         """Like ``key``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
-        found = self.key(ref)
-        if found is None:
+        key = self.key(ref)
+        if key is None:
             if ref == DEFAULT:
                 raise InvalidRequest("no default key currently configured")
             raise UnknownReference(f"unable to find PKI key for reference: {ref[:128]}")
-        return found
+        return key
 
     @property
     def issuer_names(self) -> dict[str, str]:
         """Ids by name."""
-        return {each.name: each.id for each in self.issuers.values() if each.name}
+        return {issuer.name: issuer.id for issuer in self.issuers.values() if issuer.name}
 
     @property
     def key_names(self) -> dict[str, str]:
         """Ids by name."""
-        return {each.name: each.id for each in self.keys.values() if each.name}
+        return {key.name: key.id for key in self.keys.values() if key.name}
 
     def signer(self, ref: str, now: float) -> tuple[Issuer, Key]:
         """Return an issuer that may sign certificates ``now``, and its key. Raises InvalidRequest."""
@@ -268,37 +271,38 @@ class Authorities:
 
     def chain(self, issuer: Issuer) -> tuple[Issuer, ...]:
         """Return ``issuer`` and the issuers above it in this mount, nearest first, including cross-signed ones."""
-        known = self._chains.get(issuer.id)
-        if known is None:
+        chain = self._chains.get(issuer.id)
+        if chain is None:
             if issuer.manual_chain:
-                known = tuple(self.issuers[each] for each in issuer.manual_chain if each in self.issuers)
+                chain = tuple(self.issuers[issuer_id] for issuer_id in issuer.manual_chain if issuer_id in self.issuers)
             else:
-                known = (issuer, *self.parents(issuer))
-            self._chains[issuer.id] = known
-        return known
+                chain = (issuer, *self.parents(issuer))
+            self._chains[issuer.id] = chain
+        return chain
 
     def parents(self, issuer: Issuer) -> tuple[Issuer, ...]:
         """Return the issuers above ``issuer`` in this mount, nearest first, whatever its ``manual_chain`` says."""
-        known = self._parents.get(issuer.id)
-        if known is None:
-            known = self._parents[issuer.id] = tuple(self._above(issuer))[1:]
-        return known
+        parents = self._parents.get(issuer.id)
+        if parents is None:
+            parents = self._parents[issuer.id] = tuple(self._above(issuer))[1:]
+        return parents
 
     def _above(self, issuer: Issuer) -> Iterator[Issuer]:
-        seen, found = {issuer.id}, [issuer]
-        for each in found:  # the loop appends to this list
-            yield each
+        """Yield ``issuer`` and then its ancestors in this mount, breadth first."""
+        seen, queue = {issuer.id}, [issuer]
+        for current in queue:  # the loop appends to this list
+            yield current
             # The issuers above a root are its cross-signed variants, which have the same key.
             parents = [
                 other
                 for other in self.issuers.values()
                 if other.id not in seen
-                and not (each.self_signed and other.self_signed)
-                and issued(other.certificate, each.certificate)
+                and not (current.self_signed and other.self_signed)
+                and issued(other.certificate, current.certificate)
             ]
             parents.sort(key=lambda parent: not parent.self_signed)
             seen |= {parent.id for parent in parents}
-            found += parents
+            queue += parents
 
     def with_key(self, key: Key) -> Authorities:
         """Return a copy with ``key`` added or replaced (by id)."""
@@ -309,40 +313,42 @@ class Authorities:
         return self.with_all([], [issuer])
 
     def with_all(self, new_keys: Sequence[Key], new_issuers: Sequence[Issuer]) -> Authorities:
-        """Return a copy with these keys and issuers added or replaced (by id). Issuers without a key are linked to
-        theirs, if the mount has it, and can sign from now on. Without a default issuer, the first one that can becomes
-        it."""
-        keys = {**self.keys, **{each.id: each for each in new_keys}}
-        issuers = {**self.issuers, **{each.id: each for each in new_issuers}}
-        if lacking := [each for each in issuers.values() if not each.key_id]:
-            ids = {each.spki: each.id for each in keys.values()}
-            issuers |= {each.id: replace(each, key_id=ids[each.spki]) for each in lacking if each.spki in ids}
-        before = {id_ for id_, each in self.issuers.items() if each.key_id}
-        able = [id_ for id_, each in issuers.items() if each.key_id and id_ not in before]  # since this change
-        latest = [id_ for id_ in able if id_ not in self.issuers]
-        default = latest[-1] if self.follows and latest else self.default_issuer or next(iter(able), "")
+        """Return a copy with these keys and issuers added or replaced (by ID).
+
+        Issuers without a key are linked to a matching key, if the mount has one. If there is no default issuer, the
+        first issuer that gains a key becomes the default.
+        """
+        keys = {**self.keys, **{item.id: item for item in new_keys}}
+        issuers = {**self.issuers, **{item.id: item for item in new_issuers}}
+        if keyless := [item for item in issuers.values() if not item.key_id]:
+            ids = {item.spki: item.id for item in keys.values()}
+            issuers |= {item.id: replace(item, key_id=ids[item.spki]) for item in keyless if item.spki in ids}
+        old_signers = {id_ for id_, item in self.issuers.items() if item.key_id}
+        # Issuers that gained a key in this change.
+        new_signers = [id_ for id_, item in issuers.items() if item.key_id and id_ not in old_signers]
+        latest = [id_ for id_ in new_signers if id_ not in self.issuers]
+        default = latest[-1] if self.follows and latest else self.default_issuer or next(iter(new_signers), "")
         return replace(
             self,
             keys=keys,
             issuers=issuers,
-            default_key=self.default_key or next((each.id for each in new_keys), ""),
+            default_key=self.default_key or next((item.id for item in new_keys), ""),
             default_issuer=default,
         )
 
     def without_issuer(self, issuer: Issuer) -> Authorities:
-        left = {id_: each for id_, each in self.issuers.items() if id_ != issuer.id}
+        remaining = {id_: other for id_, other in self.issuers.items() if id_ != issuer.id}
         default = "" if self.default_issuer == issuer.id else self.default_issuer
-        return replace(self, issuers=left, default_issuer=default)
+        return replace(self, issuers=remaining, default_issuer=default)
 
     def without_key(self, key: Key) -> Authorities:
-        left = {id_: each for id_, each in self.keys.items() if id_ != key.id}
-        return replace(self, keys=left, default_key="" if self.default_key == key.id else self.default_key)
+        remaining = {id_: other for id_, other in self.keys.items() if id_ != key.id}
+        return replace(self, keys=remaining, default_key="" if self.default_key == key.id else self.default_key)
 
     def encode(self) -> bytes:
-        issuers = [{**stored_fields(each), "der": _text(each.der)} for each in self.issuers.values()]
+        issuers = [{**stored_fields(issuer), "der": _text(issuer.der)} for issuer in self.issuers.values()]
         keys = [
-            {**stored_fields(each), "pkcs8": _text(each.pkcs8), "known": _text(each.known)}
-            for each in self.keys.values()
+            {**stored_fields(key), "pkcs8": _text(key.pkcs8), "known": _text(key.known)} for key in self.keys.values()
         ]
         return to_stored({**stored_fields(self), "issuers": issuers, "keys": keys})
 
@@ -351,25 +357,25 @@ class Authorities:
         stored: dict[str, Any] = orjson.loads(raw)
         issuers = [
             from_stored(Issuer, {
-                **each, "der": base64.b64decode(each["der"]), "usage": tuple(each["usage"]),
-                "manual_chain": tuple(each["manual_chain"]), "urls": each["urls"] and Urls.load(each["urls"]),
+                **item, "der": base64.b64decode(item["der"]), "usage": tuple(item["usage"]),
+                "manual_chain": tuple(item["manual_chain"]), "urls": item["urls"] and Urls.load(item["urls"]),
             })
-            for each in stored.pop("issuers")
+            for item in stored.pop("issuers")
         ]  # fmt: skip
         keys = [
             from_stored(
                 Key,
-                {**each, "pkcs8": base64.b64decode(each["pkcs8"]), "known": base64.b64decode(each.get("known", ""))},
+                {**item, "pkcs8": base64.b64decode(item["pkcs8"]), "known": base64.b64decode(item.get("known", ""))},
             )
-            for each in stored.pop("keys")
+            for item in stored.pop("keys")
         ]
-        found = {"issuers": {each.id: each for each in issuers}, "keys": {each.id: each for each in keys}}
-        return from_stored(cls, stored | found)
+        by_id = {"issuers": {item.id: item for item in issuers}, "keys": {item.id: item for item in keys}}
+        return from_stored(cls, stored | by_id)
 
 
 def without_crls(usage: Sequence[str]) -> tuple[str, ...]:
     """Return ``usage`` without the permission to sign CRLs."""
-    return tuple(each for each in usage if each != CRL_SIGNING)
+    return tuple(name for name in usage if name != CRL_SIGNING)
 
 
 def _text(raw: bytes) -> str:
@@ -381,7 +387,7 @@ def new_key(id_: str, name: str, private: PrivateKey) -> Key:
 
 
 def issued(parent: x509.Certificate, child: x509.Certificate) -> bool:
-    """Check whether ``parent`` issued ``child``: the issuer's name matches, and the signature is valid."""
+    """Return whether ``parent`` issued ``child``: the issuer name matches and the signature is valid."""
     if parent.subject != child.issuer:
         return False
     try:
@@ -416,7 +422,9 @@ def subject_key_identifier(certificate: x509.Certificate) -> bytes:
 
 
 def authority_id(name: x509.Name, key_identifier: bytes) -> str:
-    """Return the id of the CA with this name and key. A certificate alone is enough to get the id of its issuer."""
+    """Return the ID of the CA with this subject and key identifier. It can be computed from any certificate it
+    issued.
+    """
     return hashlib.sha256(name.public_bytes() + key_identifier).hexdigest()[:32]
 
 

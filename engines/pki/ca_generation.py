@@ -1,4 +1,4 @@
-"""What the creation of root and intermediate certificates has in common: keys, names and extensions."""
+"""Shared code for generating root and intermediate CA certificates: keys, subjects and extensions."""
 
 from __future__ import annotations
 
@@ -94,8 +94,14 @@ class Exported(Params):
 
 
 class Signing(Issuing):
+    """Base class of the routes that create or import CA certificates and keys."""
+
     async def key_for(self, authorities: Authorities, p: KeyFields, exported: str) -> tuple[Authorities, Key]:
-        """Find or create the key for a request; return it with the updated authorities. ``exported``: from the path."""
+        """Generate or look up the key for a request, and return it with the updated authorities, which are not yet
+        saved.
+
+        ``exported`` is the path parameter: internal, exported, existing or kms.
+        """
         if exported not in ("internal", "existing", "exported", "kms"):
             raise InvalidRequest('the "exported" path parameter must be "internal", "existing", exported" or "kms"')
         if exported != "kms" and p.external_key_ref:
@@ -117,34 +123,35 @@ class Signing(Issuing):
         return authorities.with_key(key), key
 
     async def _external(self, authorities: Authorities, p: KeyFields) -> tuple[Authorities, Key]:
-        """Find or add a key that is outside the server."""
+        """Return the mount's entry for the external key in ``p.external_key_ref``, adding one if necessary."""
         if not p.external_key_ref:
             raise InvalidRequest('must specify "external_key_ref" on "kms"-typed generation requests')
         external = await self.external_key(p.external_key_ref)
-        for known in authorities.keys.values():
-            if known.external == p.external_key_ref:
-                return authorities, known
+        for existing_key in authorities.keys.values():
+            if existing_key.external == p.external_key_ref:
+                return authorities, existing_key
         spki = await outside(external.public_key)
         check_key(public_key(spki))
         key = Key(new_id(), check_name("key", p.key_name, authorities.key_names), b"", p.external_key_ref, spki)
         return authorities.with_key(key), key
 
     def authority_lifetime(self, p: AuthorityFields) -> Lifetime:
-        """Return the validity period of an issuer's certificate. No role limits it, and whoever creates an issuer may
-        choose its end."""
+        """Return the validity period of a CA certificate. No role applies, and an explicit ``not_after`` is not
+        capped.
+        """
         limits = RoleFields(not_before_duration=p.not_before_duration, not_after=p.not_after)
         return lifetime(p, limits, self.lifetimes(), self.clock.time())
 
-    async def url_warnings(self, storage: ReadView, more: str = "") -> list[str]:
-        """Return a warning if the mount has no URLs for its certificates. ``more``: text to add to the warning."""
+    async def url_warnings(self, storage: ReadView, suffix: str = "") -> list[str]:
+        """Return a warning, with ``suffix`` appended, if the mount has no AIA or CRL URLs configured."""
         urls = await self.settings(storage, URLS)
-        return [] if any(isinstance(value, list) and value for value in urls.values()) else [NO_URLS + more]
+        return [] if any(isinstance(value, list) and value for value in urls.values()) else [NO_URLS + suffix]
 
 
 def check_name(kind_: str, name: str, taken: dict[str, str], own_id: str = "") -> str:
-    """Return the name for an issuer or a key (``kind_``), stripped; raises InvalidRequest if it is invalid or taken.
+    """Return the stripped name for an issuer or key (``kind_``). Raises InvalidRequest if it is invalid or in use.
 
-    ``taken``: ids by name; ``own_id``: id of the issuer or key that is renamed.
+    ``taken`` maps existing names to IDs, and ``own_id`` is the ID of the issuer or key being renamed.
     """
     name = name.strip()
     if name == DEFAULT:
@@ -157,17 +164,19 @@ def check_name(kind_: str, name: str, taken: dict[str, str], own_id: str = "") -
 
 
 def subject_of(
-    p: AuthorityFields, known: Iterable[x509.Name], default: Names = NO_NAMES, above: Iterable[Issuer] | None = None
+    p: AuthorityFields,
+    existing_subjects: Iterable[x509.Name],
+    default: Names = NO_NAMES,
+    above: Iterable[Issuer] | None = None,
 ) -> tuple[x509.Name, Extensions]:
-    """Return the requested subject, and the extension with its alternative names.
+    """Return the subject for a CA certificate, and the extension with its subject alternative names (SANs).
 
-    ``known`` are names that the authority already has. If it keeps one, every byte stays the same, because clients
-    written in Go compare them. OpenSSL and Vault encode names differently.
+    If the request matches one of ``existing_subjects``, that subject is reused byte for byte, because Go clients
+    compare the encoded names, and OpenSSL and Vault encode them differently. ``default`` supplies the common name and
+    serial number if ``p`` has none.
 
-    ``default`` has the common name and the serial number if ``p`` lacks them.
-
-    ``above`` are the issuers above the authority. Unless it is None, a common name that looks like a host name becomes
-    an alternative name too, as in Vault. If their name constraints forbid it, clients would refuse the whole chain.
+    Unless ``ancestors`` (the issuers above this CA) is None, a common name that looks like a host name is also added as
+    a SAN, as in Vault. It is omitted if their name constraints forbid it, because clients would reject the whole chain.
     """
     names = asked(p)
     names = replace(
@@ -175,17 +184,19 @@ def subject_of(
         common_name=names.common_name or default.common_name,
         serial_number=names.serial_number or default.serial_number,
     )
-    subject_name = next((name for name in known if name.rdns and subject.is_asked(name, vars(p), names)), None)
+    subject_name = next(
+        (name for name in existing_subjects if name.rdns and subject.is_asked(name, vars(p), names)), None
+    )
     if subject_name is None:
         subject_name = subject.build(subject.attributes(vars(p)), names)
     if above is not None and not p.exclude_cn_from_sans:
-        more = names.with_common_name()
-        names = names if constraints.forbidding(more, above) else more
+        with_common_name = names.with_common_name()
+        names = names if constraints.forbidding(with_common_name, above) else with_common_name
     return subject_name, certificate_builder.alternative_names(names, subject_name)
 
 
 def warnings_about(p: AuthorityFields) -> list[str]:
-    """Return warnings about values that were left out, or that some programs refuse."""
+    """Return warnings about requested values that were ignored, or that some clients reject."""
     fields = vars(p)
     return [
         *asked(p).warnings,
@@ -195,12 +206,19 @@ def warnings_about(p: AuthorityFields) -> list[str]:
     ]
 
 
-def authority_extensions(p: ConstraintFields, most: int | None, key_usages: Sequence[str] = ()) -> Extensions:
-    """Return the extensions for the use of an issuer's certificate. ``most``: maximum path length; None: no limit.
-    ``key_usages``: names in addition to those in ``p``."""
+def authority_extensions(
+    p: ConstraintFields, max_path_length: int | None, key_usages: Sequence[str] = ()
+) -> Extensions:
+    """Return the basic constraints, key usage, extended key usage and name constraints of a CA certificate.
+
+    A ``max_path_length`` of None means no limit. ``key_usages`` are added to those in ``p``.
+    """
     usage = x509_extensions.key_usage((*p.key_usage, *key_usages), authority=True)
     assert usage is not None
-    found: list[tuple[x509.ExtensionType, bool]] = [(x509.BasicConstraints(True, most), True), (usage, True)]
+    extensions: list[tuple[x509.ExtensionType, bool]] = [
+        (x509.BasicConstraints(True, max_path_length), True),
+        (usage, True),
+    ]
     if extended := x509_extensions.extended(tuple(p.ext_key_usage), tuple(p.ext_key_usage_oids)):
-        found.append((x509.ExtendedKeyUsage(extended), False))
-    return [*found, *constraints.extension(vars(p))]
+        extensions.append((x509.ExtendedKeyUsage(extended), False))
+    return [*extensions, *constraints.extension(vars(p))]

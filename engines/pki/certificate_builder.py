@@ -99,7 +99,7 @@ def _sign(
 
 
 def warnings_about(template: CertificateTemplate) -> list[str]:
-    """Return a warning if the certificate lacks a name that it needs."""
+    """Return a warning if the certificate has no subject, unless it is a leaf certificate with SANs."""
     if template.subject.rdns:
         return []
     is_ca = any(isinstance(value, x509.BasicConstraints) and value.ca for value, _ in template.extensions)
@@ -111,8 +111,8 @@ def warnings_about(template: CertificateTemplate) -> list[str]:
 def new_serial() -> int:
     """Return a serial number of 159 bits: positive, and at most 20 bytes long (RFC 5280, section 4.1.2.2).
 
-    It begins with the time, and ends with 118 random bits. Certificates that are issued one after the other are
-    therefore neighbours in the store, which writes only a quarter of the data for each.
+    It consists of a timestamp followed by 118 random bits. Consecutively issued certificates therefore have adjacent
+    storage keys, which reduces the data written per certificate to a quarter.
     """
     return (1 << 40 | int(time() * 256)) << 118 | secrets.randbits(118)
 

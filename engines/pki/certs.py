@@ -43,13 +43,13 @@ class CertRoutes(Status):
     async def list_detailed(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the certificates that were issued, with names and times."""
         serials = await self._serials(req, CERTIFICATES, p)
-        shown, slices = {}, Slices()
+        key_info, yielder = {}, Slices()
         for serial in serials:
-            await slices.next()  # a hundred thousand certificates take half a minute
+            await yielder.next()  # Listing 100,000 certificates takes half a minute.
             certificate = await self.stored_certificate(req.storage, serial)
             if certificate is not None:
-                shown[serial] = _summary(certificate)
-        return {"keys": serials, "key_info": shown}
+                key_info[serial] = _summary(certificate)
+        return {"keys": serials, "key_info": key_info}
 
     @read("cert/ca", auth=False)
     @conditional()
@@ -63,7 +63,7 @@ class CertRoutes(Status):
         """Show the certificate chain of the default issuer (no token needed)."""
         authorities = await self.authorities(req.storage)
         issuer = authorities.need_issuer(DEFAULT)
-        chain = "\n".join(each.pem for each in authorities.chain(issuer))
+        chain = "\n".join(ca.pem for ca in authorities.chain(issuer))
         return {**_certificate(issuer.der), "ca_chain": chain, "certificate": chain}
 
     @read("cert/crl", auth=False)
@@ -90,8 +90,8 @@ class CertRoutes(Status):
         if revocation is None:
             return _certificate(der)
         issuers = (await self.authorities(req.storage)).issuers.values()
-        by = [each.id for each in issuers if each.authority == revocation.authority]
-        return {**_certificate(der, revocation.time), **({"issuer_id": by[0]} if by else {})}
+        issuer_ids = [issuer.id for issuer in issuers if issuer.authority == revocation.authority]
+        return {**_certificate(der, revocation.time), **({"issuer_id": issuer_ids[0]} if issuer_ids else {})}
 
     @read("cert/{serial:segment}/raw", auth=False)
     async def read_der(self, req: Request, p: Serial) -> Response:
@@ -127,7 +127,7 @@ class CertRoutes(Status):
         needed)."""
         authorities = await self.authorities(req.storage)
         issuer = authorities.issuer(DEFAULT)
-        chain = [each.der for each in authorities.chain(issuer)] if issuer else []
+        chain = [ca.der for ca in authorities.chain(issuer)] if issuer else []
         return _raw(profile(chain) if chain else b"", CONTENT_TYPE)
 
     @read("ca_chain", auth=False)
@@ -136,24 +136,27 @@ class CertRoutes(Status):
         authorities = await self.authorities(req.storage)
         issuer = authorities.issuer(DEFAULT)
         chain = authorities.chain(issuer) if issuer else ()
-        return _raw("\n".join(each.pem for each in chain).encode(), _DER)
+        return _raw("\n".join(ca.pem for ca in chain).encode(), _DER)
 
     async def _serials(self, req: Request, prefix: str, p: PageParams) -> list[str]:
+        """Return one page of the serial numbers stored under ``prefix``, in colon-separated form."""
         names = existing(await req.storage.list(prefix, storage_name(p.after), max(p.limit, 0)))
         return [name.replace("-", ":") for name in names]
 
 
 def _raw(body: bytes, content_type: str) -> Response:
+    """Return a response with ``body`` as its content, or 204 if it is empty."""
     return Response(body=body, content_type=content_type, status=200 if body else 204)
 
 
 def _certificate(der: bytes, revoked: float = 0) -> dict[str, Any]:
-    by = _authority_key_id(der)
-    return _shown(pem.encode(der), revoked) | ({"authority_key_id": by} if by else {})
+    """Return the response data for a certificate. ``revoked`` is its revocation time, or 0."""
+    key_id = _authority_key_id(der)
+    return _shown(pem.encode(der), revoked) | ({"authority_key_id": key_id} if key_id else {})
 
 
 def _authority_key_id(der: bytes) -> str:
-    """The identifier of the key that has signed a certificate. Empty if the certificate does not say it."""
+    """Return the certificate's authority key identifier in hexadecimal, or an empty string if it has none."""
     try:
         extensions = x509.load_der_x509_certificate(der).extensions
         identifier = extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
@@ -163,6 +166,9 @@ def _authority_key_id(der: bytes) -> str:
 
 
 def _shown(text: str, revoked: float = 0) -> dict[str, Any]:
+    """Return the response data of ``cert/...`` for a PEM certificate or CRL. ``revoked`` is the revocation time, or
+    0.
+    """
     return {
         "certificate": text, "revocation_time": int(revoked),
         "revocation_time_rfc3339": rfc3339(revoked) if revoked else "",
@@ -170,16 +176,16 @@ def _shown(text: str, revoked: float = 0) -> dict[str, Any]:
 
 
 def _summary(certificate: x509.Certificate) -> dict[str, Any]:
-    common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     try:
-        named = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        hosts = named.get_values_for_type(x509.DNSName)
+        sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        hosts = sans.get_values_for_type(x509.DNSName)
     except (x509.ExtensionNotFound, ValueError):
         hosts = []
-    key = certificate.public_key()  # of any type or size if the certificate was revoked without being issued here
+    key = certificate.public_key()  # Any type or size is possible if a foreign certificate was revoked.
     type_, bits = kind(key) if isinstance(key, PublicKey) else ("unknown", 0)
     return {
-        "common_name": common[-1].value if common else "",
+        "common_name": common_names[-1].value if common_names else "",
         "dns_names": hosts,
         "issuer": certificate.issuer.rfc4514_string(),
         "key_bits": bits,

@@ -1,6 +1,6 @@
-"""Reads that clients repeat: if nothing has changed, the response is only the status 304 (RFC 9110, section 13.1.3).
+"""Conditional GET for certificates and CRLs: returns 304 if nothing has changed (RFC 9110, section 13.1.3).
 
-The engine sees the header ``If-Modified-Since`` only if the mount passes it through, as in Vault.
+The engine sees the ``If-Modified-Since`` header only if the mount passes it through, as in Vault.
 """
 
 from __future__ import annotations
@@ -14,41 +14,45 @@ from ...framework.messages import Request, Response
 from .authorities import DEFAULT
 
 SETTLED = 60
-"""A change counts as made so many seconds later. Until then, a client may have got the old version: other nodes learn
-of changes late, and the clocks of clients differ."""
+"""Last-Modified is reported as this many seconds after a change. Until then, a client may have received the old
+version, because other nodes lag behind and client clocks are skewed."""
 
 Handler = Callable[[Any, Request, Any], Awaitable[Any]]
 
 
 def conditional(crl: str = "") -> Callable[[Handler], Handler]:
-    """Declare a read of a CRL (``crl`` is its kind, see ``crl_store``), or else of the certificate of an issuer."""
+    """Return a decorator that adds Last-Modified and If-Modified-Since support to a read handler.
 
-    def mark(handler: Handler) -> Handler:
+    ``crl`` is the kind of CRL that the handler returns (see ``crl_store``), or empty if it returns an issuer's
+    certificate.
+    """
+
+    def decorate(handler: Handler) -> Handler:
         @functools.wraps(handler)
-        async def answer(self: Any, req: Request, p: Any) -> Response:
-            found = await handler(self, req, p)
-            response = found if isinstance(found, Response) else Response(data=found)
+        async def wrapper(self: Any, req: Request, p: Any) -> Response:
+            result = await handler(self, req, p)
+            response = result if isinstance(result, Response) else Response(data=result)
             authorities = await self.authorities(req.storage)
             changed = authorities.changed
             issuer = authorities.issuer(getattr(p, "issuer_ref", DEFAULT))
             if crl and issuer is not None:
                 changed = max(changed, await self.crl_begins(req.storage, issuer, crl))
-            settled = int(changed) + SETTLED
-            if issuer is None or not changed or settled > self.clock.time():
+            last_modified = int(changed) + SETTLED
+            if issuer is None or not changed or last_modified > self.clock.time():
                 return response
-            headers = {"Last-Modified": formatdate(settled, usegmt=True)}
-            if settled <= _since(req.headers.get("if-modified-since", "")):
+            headers = {"Last-Modified": formatdate(last_modified, usegmt=True)}
+            if last_modified <= _since(req.headers.get("if-modified-since", "")):
                 return Response(status=304, bare=True, headers=headers)
             response.headers = {**response.headers, **headers}
             return response
 
-        return answer
+        return wrapper
 
-    return mark
+    return decorate
 
 
 def _since(header: str) -> float:
-    """Return the time in ``If-Modified-Since``; 0 if it is missing or not valid, which means the same."""
+    """Parse an ``If-Modified-Since`` header to seconds since the epoch. Returns 0 if it is missing or invalid."""
     try:
         return parsedate_to_datetime(header).timestamp()
     except (ValueError, OverflowError):

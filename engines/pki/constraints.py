@@ -23,8 +23,8 @@ def extension(fields: Mapping[str, Any]) -> Extensions:
     Raises InvalidRequest."""
     permitted, excluded = (
         [
-            _constraint(f"{side}_{kind}", text.strip(), read)
-            for kind, read in _KINDS.items()
+            _constraint(f"{side}_{kind}", text.strip(), parse)
+            for kind, parse in _KINDS.items()
             for text in fields[f"{side}_{kind}"]
             if text.strip()
         ]
@@ -33,71 +33,81 @@ def extension(fields: Mapping[str, Any]) -> Extensions:
     return [(x509.NameConstraints(permitted or None, excluded or None), True)] if permitted or excluded else []
 
 
-def check(certificate: bytes, issuer: Issuer, above: Sequence[Issuer]) -> list[str]:
-    """Raise InvalidRequest if no chain from ``issuer`` to a root allows all names in ``certificate`` (DER). If only
-    some chains do, return a warning for each issuer ``above`` that does not."""
-    if all(each.constraints is None for each in (issuer, *above)):
+def check(certificate: bytes, issuer: Issuer, ancestors: Sequence[Issuer]) -> list[str]:
+    """Check the names in ``certificate`` (DER) against the name constraints of ``issuer`` and its ``ancestors``.
+
+    Raises InvalidRequest if no chain to a root allows all names. If only some chains do, returns a warning for each
+    ancestor whose constraints are violated.
+    """
+    if all(ca.constraints is None for ca in (issuer, *ancestors)):
         return []
-    problems = forbidding(_names_in(x509.load_der_x509_certificate(certificate)), (issuer, *above))
-    if problems and not _leads_to_root(issuer, [each for each in above if each.id not in problems], above, problems):
+    problems = forbidding(_names_in(x509.load_der_x509_certificate(certificate)), (issuer, *ancestors))
+    if problems and not _leads_to_root(issuer, [ca for ca in ancestors if ca.id not in problems], ancestors, problems):
         raise InvalidRequest(next(iter(problems.values())))
-    return [f"Some clients will refuse this certificate: {each}" for each in problems.values()]
+    return [f"Some clients will refuse this certificate: {problem}" for problem in problems.values()]
 
 
 def forbidding(names: Names, issuers: Iterable[Issuer]) -> dict[str, str]:
-    """Return which of the issuers do not allow all of the alternative names: the problem of each, by its id."""
+    """Return an error message, by issuer ID, for each issuer whose name constraints forbid one of the SANs."""
     kinds: dict[type[x509.GeneralName], Sequence[Any]] = {
         x509.DNSName: names.hosts, x509.RFC822Name: names.emails, x509.IPAddress: names.addresses,
         x509.UniformResourceIdentifier: names.uris,
     }  # fmt: skip
     return {
-        each.id: f"the name constraints of the issuer {each.certificate.subject.rfc4514_string()} do not allow"
-        f" {', '.join(map(str, found))}"
-        for each in issuers
-        if each.constraints is not None and (found := forbidden(kinds, each.constraints))
+        issuer.id: f"the name constraints of the issuer {issuer.certificate.subject.rfc4514_string()} do not allow"
+        f" {', '.join(map(str, violations))}"
+        for issuer in issuers
+        if issuer.constraints is not None and (violations := forbidden(kinds, issuer.constraints))
     }
 
 
 def _leads_to_root(
-    issuer: Issuer, allowing: Sequence[Issuer], above: Sequence[Issuer], problems: Mapping[str, str]
+    issuer: Issuer, allowing: Sequence[Issuer], ancestors: Sequence[Issuer], problems: Mapping[str, str]
 ) -> bool:
-    """Return whether there is a chain of issuers without ``problems`` up to a root, or to one whose issuer is not in
-    this mount."""
+    """Return whether ``issuer`` chains to a root through issuers that have no entry in ``problems``.
+
+    A chain also counts as complete at an issuer whose parent is not in this mount.
+    """
     if issuer.id in problems:
         return False
-    if issuer.self_signed or not any(issued(each.certificate, issuer.certificate) for each in above):
+    if issuer.self_signed or not any(issued(parent.certificate, issuer.certificate) for parent in ancestors):
         return True
-    left = [each for each in allowing if each.id != issuer.id]
+    candidates = [parent for parent in allowing if parent.id != issuer.id]
     return any(
-        issued(each.certificate, issuer.certificate) and _leads_to_root(each, left, above, problems) for each in left
+        issued(parent.certificate, issuer.certificate) and _leads_to_root(parent, candidates, ancestors, problems)
+        for parent in candidates
     )
 
 
 def _names_in(certificate: x509.Certificate) -> Names:
-    """Return the alternative names of a certificate. Some clients take the common name for a host if there are none."""
-    found = {type(each.value): each.value for each in certificate.extensions}
-    if isinstance(names := found.get(x509.SubjectAlternativeName), x509.SubjectAlternativeName):
-        of = names.get_values_for_type
+    """Return the SANs of a certificate. Without any, use the common name, which some clients treat as a host name."""
+    extensions = {type(item.value): item.value for item in certificate.extensions}
+    if isinstance(names := extensions.get(x509.SubjectAlternativeName), x509.SubjectAlternativeName):
+        values_of = names.get_values_for_type
         return Names(
-            hosts=tuple(of(x509.DNSName)), emails=tuple(of(x509.RFC822Name)),
-            addresses=tuple(each for each in of(x509.IPAddress) if isinstance(each, Address)),
-            uris=tuple(of(x509.UniformResourceIdentifier)),
+            hosts=tuple(values_of(x509.DNSName)), emails=tuple(values_of(x509.RFC822Name)),
+            addresses=tuple(item for item in values_of(x509.IPAddress) if isinstance(item, Address)),
+            uris=tuple(values_of(x509.UniformResourceIdentifier)),
         )  # fmt: skip
-    limits = found.get(x509.BasicConstraints)
-    common = [str(each.value) for each in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-    is_host = common and "." in common[-1] and not (isinstance(limits, x509.BasicConstraints) and limits.ca)
-    return Names(common[-1]).with_common_name() if is_host else Names()
+    basic_constraints = extensions.get(x509.BasicConstraints)
+    common_names = [str(item.value) for item in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    is_host = (
+        common_names
+        and "." in common_names[-1]
+        and not (isinstance(basic_constraints, x509.BasicConstraints) and basic_constraints.ca)
+    )
+    return Names(common_names[-1]).with_common_name() if is_host else Names()
 
 
-def _constraint(field: str, text: str, read: Callable[[str], x509.GeneralName]) -> x509.GeneralName:
+def _constraint(field: str, text: str, parse: Callable[[str], x509.GeneralName]) -> x509.GeneralName:
     try:
-        return read(text)
+        return parse(text)
     except ValueError as error:
         raise InvalidRequest(f"{field}: {error}") from None
 
 
 def _uri_domain(text: str) -> x509.GeneralName:
-    """Of a URL, which Vault accepts too, only the host counts: constraints have nothing else."""
+    """Parse a URI name constraint. Vault also accepts a full URL, of which only the host is used."""
     host = urlsplit(text).hostname or "" if "://" in text else text
     if not host_name(host.removeprefix(".")):
         raise ValueError(f"{text[:256]!r} must be a host, such as example.com, or .example.com for all hosts below it")

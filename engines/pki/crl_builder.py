@@ -28,14 +28,13 @@ _ENTRIES_PER_CHUNK = 1000
 """The builder holds the GIL while it encodes a CRL: 72 ms for 100,000 entries. Larger CRLs are encoded in chunks."""
 
 _EARLIER = 30
-"""CRLs begin so many seconds before they are built, like certificates. A client whose clock is slow would refuse one
-that begins in the future, and with it every certificate."""
+"""CRLs are backdated by this many seconds, like certificates. A client with a slow clock would reject a CRL that is not
+yet valid, and with it every certificate."""
 
 
 @dataclass(frozen=True, slots=True)
 class Revocation:
-    """A revocation as it is stored. ``time``: seconds since the epoch; ``authority``: id of the authority that issued
-    the certificate; ``reason``: its code."""
+    """A stored revocation: its time in seconds since the epoch, the ID of the issuing CA, and the reason code."""
 
     time: float
     authority: str
@@ -53,11 +52,8 @@ class Revocation:
 class List:
     """The contents of a CRL.
 
-    begins, ends   in seconds since the epoch
-    entries        the revoked certificates
-    base           number of the base CRL of a delta CRL; -1 for a complete CRL
-    deltas         URLs of delta CRLs
-    extensions     additional extensions
+    Times are in seconds since the epoch. ``base`` is the number of the base CRL for a delta CRL, or -1 for a complete
+    CRL. ``deltas`` are the URLs of delta CRLs, and ``extensions`` are additional CRL extensions.
     """
 
     number: int
@@ -115,17 +111,17 @@ def revoked_certificate(serial: int, revoked_at: float, extensions: Extensions =
 
 
 def entry(name: str) -> x509.RevokedCertificate:
-    """Build the CRL entry for a stored revocation. ``name`` is the last part of the key from ``Revocation.entry``."""
+    """Build the CRL entry for a stored revocation. ``name`` is the last segment of ``Revocation.index_key``."""
     serial, time, *reason = name.split(".")
     extensions = [(x509.CRLReason(REASONS[int(code)]), False) for code in reason]
     return revoked_certificate(_number(serial), int(time), extensions)
 
 
-def since(whole: bytes, time: int, names: Iterable[str]) -> list[str]:
-    """Return those of ``names`` (see ``entry``) that are missing in the CRL ``whole``, which was built at ``time``."""
-    late = [name for name in names if int(name.split(".")[1]) >= time]
-    known = {each.serial_number for each in x509.load_der_x509_crl(whole)} if late else ()
-    return [name for name in late if _number(name.split(".")[0]) not in known]
+def since(base_crl: bytes, time: int, names: Iterable[str]) -> list[str]:
+    """Return the revocations in ``names`` (see ``build_entry``) made at or after ``time`` that ``base_crl`` lacks."""
+    recent = [name for name in names if int(name.split(".")[1]) >= time]
+    listed_serials = {revoked.serial_number for revoked in x509.load_der_x509_crl(base_crl)} if recent else ()
+    return [name for name in recent if _number(name.split(".")[0]) not in listed_serials]
 
 
 def _number(serial: str) -> int:

@@ -118,36 +118,37 @@ class CrlRoutes(Status):
 
     @update("config/crl")
     async def write_crl_settings(self, req: Request, p: CrlFields) -> dict[str, Any]:
-        """Change the settings for CRLs. Settings that are missing stay as they are."""
+        """Update the CRL settings. Omitted settings keep their values."""
         settings = {**await self.crl_settings(req.storage), **{name: getattr(p, name) for name in p.given}}
         _check(settings)
         req.storage.put(SETTINGS, orjson.dumps({name: settings[name] for name in DEFAULTS}))
         return settings
 
     async def _rebuild(self, storage: ReadView, kind: str) -> None:
-        """Rebuild the CRLs of all issuers that can sign them. ``kind``: ``WHOLE`` or ``DELTA``."""
+        """Rebuild the CRL (``kind`` is ``WHOLE`` or ``DELTA``) of every CA that can sign one."""
         authorities = await self.authorities(storage)
-        done = set()
+        rebuilt = set()
         for issuer in authorities.issuers.values():
-            if signs_crls(authorities, issuer) and issuer.authority not in done:
-                done.add(issuer.authority)
+            if signs_crls(authorities, issuer) and issuer.authority not in rebuilt:
+                rebuilt.add(issuer.authority)
                 await self.crl(storage, issuer, kind, anew=True)
 
     async def _raw(self, req: Request, kind: str, *, pem: bool) -> Response:
-        """Return the CRL of the default issuer. Without such an issuer, or if it cannot sign one, the response is
-        empty."""
+        """Return the default issuer's CRL, or 204 if there is no default issuer or it cannot sign CRLs."""
         issuer = (await self.authorities(req.storage)).issuer(DEFAULT)
         try:
-            found = await self.crl(req.storage, issuer, kind) if issuer else b""
+            der = await self.crl(req.storage, issuer, kind) if issuer else b""
         except CannotSign:
-            found = b""
-        return _answer(found, pem=pem)
+            der = b""
+        return _answer(der, pem=pem)
 
     async def _of(self, req: Request, ref: str, kind: str) -> bytes:
+        """Return the complete or delta CRL of the issuer ``ref``, in DER."""
         return await self.crl(req.storage, (await self.authorities(req.storage)).need_issuer(ref), kind)
 
 
 def _answer(der: bytes, *, pem: bool, end: str = "") -> Response:
+    """Return a CRL as a raw DER or PEM response, or 204 if ``der`` is empty. ``end`` is appended to PEM."""
     body = (crl_builder.pem(der) + end).encode() if der and pem else der
     return Response(body=body, content_type=_PEM if pem else _DER, status=200 if body else 204)
 

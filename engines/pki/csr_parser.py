@@ -37,9 +37,9 @@ _OF_ISSUER = (
 
 @dataclass(frozen=True, slots=True)
 class SigningRequest:
-    """A signing request. ``der`` is the whole request.
+    """A parsed certificate signing request (CSR). ``der`` is the original encoding.
 
-    ``csr`` would parse its key and its subject again at each access.
+    ``key`` and ``name`` (the subject) are cached here, because ``csr`` parses them again on every access.
     """
 
     der: bytes
@@ -59,14 +59,20 @@ class SigningRequest:
     def is_signed(self) -> bool:
         """Return whether the signature is valid. Raises InvalidRequest if its algorithm is not supported.
 
-        Unlike ``csr.is_signature_valid``, this tells an unsupported algorithm from a wrong signature, and works for
-        requests whose version ``read`` had to correct.
+        Unlike ``csr.is_signature_valid``, this distinguishes an unsupported algorithm from a wrong signature, and works
+        for CSRs whose version ``parse_csr`` had to correct.
         """
         csr, key, signed = self.csr, cast(Any, self.key), signed_content(self.der)
         try:
-            how = csr.signature_algorithm_parameters
-            more = () if how is None else (how,) if isinstance(how, ec.ECDSA) else (how, csr.signature_hash_algorithm)
-            key.verify(csr.signature, signed, *more)
+            parameters = csr.signature_algorithm_parameters
+            verify_args = (
+                ()
+                if parameters is None
+                else (parameters,)
+                if isinstance(parameters, ec.ECDSA)
+                else (parameters, csr.signature_hash_algorithm)
+            )
+            key.verify(csr.signature, signed, *verify_args)
         except InvalidSignature:
             return False
         except DAMAGED:
@@ -77,7 +83,7 @@ class SigningRequest:
 
     @property
     def extensions(self) -> x509.Extensions:
-        """Raises InvalidRequest if one of them is damaged."""
+        """The requested extensions. Raises InvalidRequest if one is malformed."""
         try:
             return self.csr.extensions
         except ValueError:
@@ -85,28 +91,38 @@ class SigningRequest:
 
     @property
     def copied(self) -> Extensions:
-        """The extensions that a certificate may take over, if its issuer trusts the request. Raises InvalidRequest."""
-        return [(each.value, each.critical) for each in self.extensions if not isinstance(each.value, _OF_ISSUER)]
+        """The extensions that may be copied verbatim into a certificate. Raises InvalidRequest if one is malformed."""
+        return [
+            (extension.value, extension.critical)
+            for extension in self.extensions
+            if not isinstance(extension.value, _OF_ISSUER)
+        ]
 
     @property
     def key_identifier(self) -> bytes:
         """The subject key identifier that the request has; empty if it has none. Raises InvalidRequest."""
-        found = (each.value.digest for each in self.extensions if isinstance(each.value, x509.SubjectKeyIdentifier))
-        return next(found, b"")
+        digests = (
+            extension.value.digest
+            for extension in self.extensions
+            if isinstance(extension.value, x509.SubjectKeyIdentifier)
+        )
+        return next(digests, b"")
 
     @property
     def alternative_names(self) -> x509.Extension[x509.SubjectAlternativeName] | None:
         """The extension with the subject alternative names. Raises InvalidRequest."""
-        return next((each for each in self.extensions if each.oid == x509.SubjectAlternativeName.oid), None)
+        return next(
+            (extension for extension in self.extensions if extension.oid == x509.SubjectAlternativeName.oid), None
+        )
 
     @property
     def asks_for_authority(self) -> bool:
         """Whether there are basic constraints, which only the issuer may set. Raises InvalidRequest."""
-        return any(each.oid == x509.BasicConstraints.oid for each in self.extensions)
+        return any(extension.oid == x509.BasicConstraints.oid for extension in self.extensions)
 
     @property
     def subject_names(self) -> Names:
-        """Those of the requested names that are parts of the subject."""
+        """The common name, serial number and user IDs in the CSR's subject."""
         parts: dict[Any, list[str]] = defaultdict(list)
         for part in self.name:
             parts[part.oid].append(str(part.value))
@@ -121,11 +137,11 @@ class SigningRequest:
     def names(self) -> Names:
         """The requested names. No role is checked yet. Raises InvalidRequest."""
         alternative: dict[type, list[Any]] = defaultdict(list)
-        if found := self.alternative_names:
-            for name in found.value:
+        if extension := self.alternative_names:
+            for name in extension.value:
                 alternative[type(name)].append(name if type(name) is x509.OtherName else name.value)
         texts = alternative_names([*alternative[x509.DNSName], *alternative[x509.RFC822Name]])
-        addresses = (plain(each) for each in alternative[x509.IPAddress] if isinstance(each, Address))
+        addresses = (plain(address) for address in alternative[x509.IPAddress] if isinstance(address, Address))
         return replace(
             self.subject_names,
             hosts=texts.hosts,
@@ -146,14 +162,14 @@ def _other_name(name: x509.OtherName) -> OtherName:
 
 
 def read(der: bytes) -> SigningRequest:
-    """Parse a signing request, whose signature is not verified yet. Raises InvalidRequest.
+    """Parse a DER CSR without verifying its signature. Raises InvalidRequest if it is malformed.
 
-    Errors in extensions matter only where they are used.
+    Invalid extension values are only reported when the extensions are used.
     """
     try:
         try:
             csr = x509.load_der_x509_csr(der)
-        except x509.InvalidVersion:  # certbot before 1.29 (Ubuntu 22.04) and many Ruby programs send 2
+        except x509.InvalidVersion:  # certbot before 1.29 (Ubuntu 22.04) and many Ruby clients send 2.
             csr = x509.load_der_x509_csr(csr_with_version_0(der))
         key, name = check_key(csr.public_key()), csr.subject
         with suppress(ValueError):

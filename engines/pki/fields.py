@@ -11,7 +11,7 @@ from .authorities import DEFAULT
 
 
 class NameFields(Params):
-    """The requested names. ``names.asked`` reads them."""
+    """The requested names, which ``names.requested_names`` parses."""
 
     common_name: Annotated[
         str, Field("Common name of the subject. In leaf certificates, a host name or e-mail address is also a SAN.")

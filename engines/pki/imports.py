@@ -35,12 +35,12 @@ class ImportRoutes(Signing):
     @update("issuers/import/cert")
     async def import_certificates(self, req: Request, p: BundleFields) -> Response:
         """Import CA certificates without private keys."""
-        found = await pem.bundle(_text(p))
-        if found.keys:
+        bundle = await pem.bundle(_text(p))
+        if bundle.keys:
             raise InvalidRequest(
                 "private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle"
             )
-        return await self._import(req, found)
+        return await self._import(req, bundle)
 
     @update("intermediate/set-signed")
     async def set_signed(self, req: Request, p: BundleFields) -> Response:
@@ -50,10 +50,10 @@ class ImportRoutes(Signing):
             response.warnings = [*response.warnings, "None of these certificates belongs to a key of this mount."]
         return response
 
-    async def _import(self, req: Request, found: pem.Bundle) -> Response:
+    async def _import(self, req: Request, bundle: pem.Bundle) -> Response:
         """Import all certificates and keys of a bundle. If one is invalid, nothing is imported."""
         before = await self.authorities(req.storage)
-        authorities, data = await run_in_thread(joined, before, found)
+        authorities, data = await run_in_thread(joined, before, bundle)
         for id_ in data["imported_issuers"] or ():
             issuer = authorities.issuers[id_]
             if (revoked := await self.revocation_of(req.storage, authorities, issuer.certificate)) is not None:
@@ -61,8 +61,8 @@ class ImportRoutes(Signing):
         if authorities is not before:
             self.save_authorities(req.storage, authorities)
         warnings = await self.url_warnings(req.storage)
-        used = {each.key_id for each in authorities.issuers.values()}
-        if found.certificates:
+        used = {issuer.key_id for issuer in authorities.issuers.values()}
+        if bundle.certificates:
             warnings += [
                 f"The key {id_} belongs to none of the issuers. It is the wrong key, or its certificate is missing."
                 for id_ in data["imported_keys"] or ()
@@ -82,40 +82,44 @@ def new_issuer(der: bytes) -> Issuer:
     return issuer if issuer.may_sign_crls else replace(issuer, usage=without_crls(USAGES))
 
 
-def joined(before: Authorities, found: pem.Bundle) -> tuple[Authorities, dict[str, Any]]:
-    """Add a bundle to the keys and issuers of a mount. Returns them with the response data. Raises InvalidRequest."""
-    keys = {each.spki: each for each in before.keys.values()}
-    issuers = {each.der: each for each in before.issuers.values()}
-    met_keys: dict[str, Key] = {}
-    met_issuers: dict[str, Issuer] = {}
-    for private in found.keys:
+def joined(before: Authorities, bundle: pem.Bundle) -> tuple[Authorities, dict[str, Any]]:
+    """Merge a bundle into the mount's keys and issuers, skipping duplicates. Returns the result and the response data.
+
+    Raises InvalidRequest if a certificate is not a CA certificate or has an unsupported key.
+    """
+    keys = {item.spki: item for item in before.keys.values()}
+    issuers = {item.der: item for item in before.issuers.values()}
+    bundle_keys: dict[str, Key] = {}
+    bundle_issuers: dict[str, Issuer] = {}
+    for private in bundle.keys:
         key = new_key(new_id(), "", private)
         key = keys.setdefault(key.spki, key)
-        met_keys[key.id] = key
-    for number, certificate in enumerate(found.certificates, 1):
+        bundle_keys[key.id] = key
+    for number, certificate in enumerate(bundle.certificates, 1):
         der = _authority(certificate, number)
         issuer = issuers.setdefault(der, new_issuer(der))
-        met_issuers[issuer.id] = issuer
-    new_keys = [each for id_, each in met_keys.items() if id_ not in before.keys]
-    new_issuers = [each for id_, each in met_issuers.items() if id_ not in before.issuers]
+        bundle_issuers[issuer.id] = issuer
+    new_keys = [item for id_, item in bundle_keys.items() if id_ not in before.keys]
+    new_issuers = [item for id_, item in bundle_issuers.items() if id_ not in before.issuers]
     authorities = before.with_all(new_keys, new_issuers) if new_keys or new_issuers else before
     return authorities, {
-        "existing_issuers": [id_ for id_ in met_issuers if id_ in before.issuers] or None,
-        "existing_keys": [id_ for id_ in met_keys if id_ in before.keys] or None,
-        "imported_issuers": [each.id for each in new_issuers] or None,
-        "imported_keys": [each.id for each in new_keys] or None,
-        "mapping": {id_: authorities.issuers[id_].key_id for id_ in met_issuers},
+        "existing_issuers": [id_ for id_ in bundle_issuers if id_ in before.issuers] or None,
+        "existing_keys": [id_ for id_ in bundle_keys if id_ in before.keys] or None,
+        "imported_issuers": [item.id for item in new_issuers] or None,
+        "imported_keys": [item.id for item in new_keys] or None,
+        "mapping": {id_: authorities.issuers[id_].key_id for id_ in bundle_issuers},
     }
 
 
 def _authority(certificate: x509.Certificate, number: int) -> bytes:
-    """Return a certificate of the bundle in DER. Raises InvalidRequest unless it is that of a CA."""
+    """Return the bundle's certificate at position ``number`` in DER. Raises InvalidRequest unless it is a CA's."""
     if not pem.is_authority(certificate):
         raise InvalidRequest(
             f"certificate {number} of the bundle ({certificate.subject.rfc4514_string()[:256]}) is not that of"
             " an authority: its basic constraints do not allow it to issue certificates. Nothing was imported"
         )
-    check_key(certificate.public_key(), weak=True)  # without its private key, it only completes chains
+    # Weak keys are allowed: without its private key, it only completes chains.
+    check_key(certificate.public_key(), weak=True)
     return certificate.public_bytes(Encoding.DER)
 
 

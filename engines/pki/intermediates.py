@@ -77,49 +77,57 @@ class IntermediateRoutes(Signing):
         authorities = await self.authorities(req.storage)
         issuer, _ = authorities.signer(p.issuer_ref, self.clock.time())
         csr = await self.signing_request(pem.request(p.csr))
-        above = None if p.use_csr_values else authorities.chain(issuer)
-        subject, wanted = subject_of(p, [csr.name], csr.subject_names, above)
+        ancestors = None if p.use_csr_values else authorities.chain(issuer)
+        subject, requested = subject_of(p, [csr.name], csr.subject_names, ancestors)
         if p.use_csr_values:
             subject = csr.subject if csr.name else subject
-            wanted = [*csr.copied, *(wanted if csr.alternative_names is None else ())]
-        most = path_length(issuer.certificate, p.max_path_length)
+            requested = [*csr.copied, *(requested if csr.alternative_names is None else ())]
+        max_path_length = path_length(issuer.certificate, p.max_path_length)
         warnings = []
-        valid = self.authority_lifetime(p)
-        if valid.ends > issuer.ends:
+        validity = self.authority_lifetime(p)
+        if validity.ends > issuer.ends:
             behavior = issuer.leaf_not_after_behavior
-            decides = p.enforce_leaf_not_after_behavior or behavior == "always_enforce_err"
-            valid = within(valid, issuer.ends, behavior if decides else "truncate")
-            if not decides and behavior != "truncate":
+            enforce_behavior = p.enforce_leaf_not_after_behavior or behavior == "always_enforce_err"
+            validity = within(validity, issuer.ends, behavior if enforce_behavior else "truncate")
+            if not enforce_behavior and behavior != "truncate":
                 warnings.append(
                     "The certificate ends at the same time as that of its issuer, because clients would refuse it from"
                     " then on. To decide otherwise, use enforce_leaf_not_after_behavior."
                 )
-            if valid.ends > issuer.ends:
+            if validity.ends > issuer.ends:
                 warnings.append(
                     "The expiration time for the signed certificate is after the CA's expiration time. If the new"
                     " certificate is not treated as a root, validation paths with the certificate past the issuing CA's"
                     " expiration time will fail."
                 )
-        key_usages = [name for each, _ in wanted if isinstance(each, x509.KeyUsage) for name in usage_names(each)]
-        extensions = authority_extensions(p, most, key_usages)  # parameters win over what the request asks for
-        own = {each.oid for each, _ in extensions}
-        extensions = [*extensions, *(each for each in wanted if each[0].oid not in own)]
+        key_usages = [
+            name
+            for extension, _ in requested
+            if isinstance(extension, x509.KeyUsage)
+            for name in usage_names(extension)
+        ]
+        extensions = authority_extensions(p, max_path_length, key_usages)  # Parameters take precedence over the CSR.
+        overridden_oids = {extension.oid for extension, _ in extensions}
+        extensions = [*extensions, *(extension for extension in requested if extension[0].oid not in overridden_oids)]
         identifier = _identifier(p.skid) or (csr.key_identifier if p.use_csr_values else b"")
-        plan = CertificateTemplate(subject, csr.key, Lifetime(valid.begins, valid.ends), extensions, identifier)
-        issued = await self.sign_plan(req.storage, authorities, issuer, plan, p.signature_bits, pss=p.use_pss)
+        template = CertificateTemplate(
+            subject, csr.key, Lifetime(validity.begins, validity.ends), extensions, identifier
+        )
+        issued = await self.sign_plan(req.storage, authorities, issuer, template, p.signature_bits, pss=p.use_pss)
         self.keep(req.storage, issued.serial, issued.der)
         data = responses.issued(issued, p.format, {})
         del data["not_before"]
         data["ca_chain"] = [responses.certificate(issued.der, p.format), *data["ca_chain"]]
         warnings += [*await self.url_warnings(req.storage), *warnings_about(p)]
-        if most == 0:
+        if max_path_length == 0:
             warnings.append(
                 "Max path length of the signed certificate is zero. This certificate cannot be used to issue"
                 " intermediate CA certificates."
             )
-        return Response(data=data, warnings=[*warnings, *issued.warnings, *valid.warnings])
+        return Response(data=data, warnings=[*warnings, *issued.warnings, *validity.warnings])
 
     async def _request(self, req: Request, p: RequestFields, exported: str) -> Response:
+        """Generate or look up a key, and return the response with a CSR for an intermediate CA certificate."""
         responses.check_format(p.format)
         authorities, key = await self.key_for(await self.authorities(req.storage), p, exported)
         subject, names = subject_of(p, authorities.subjects(key))
@@ -128,11 +136,11 @@ class IntermediateRoutes(Signing):
             extensions.append((x509.BasicConstraints(True, None), True))
         if (usage := key_usage(tuple(p.key_usage))) is not None:
             extensions.append((usage, True))
-        if (known := authorities.identifier(key)) not in (b"", key_identifier(key.spki)):
-            extensions.append((x509.SubjectKeyIdentifier(known), False))
-        signing = await self.private_key(key)
-        how = algorithm(signing, p.signature_bits, pss=p.use_pss)
-        csr = await certificate_builder.sign_csr(subject, extensions, signing, how)
+        if (existing_skid := authorities.identifier(key)) not in (b"", key_identifier(key.spki)):
+            extensions.append((x509.SubjectKeyIdentifier(existing_skid), False))
+        signing_key = await self.private_key(key)
+        signature_algorithm = algorithm(signing_key, p.signature_bits, pss=p.use_pss)
+        csr = await certificate_builder.sign_csr(subject, extensions, signing_key, signature_algorithm)
         self.save_authorities(req.storage, authorities)
         private = responses.key(key.private, p.format, p.private_key_format) if exported == "exported" else {}
         text = responses.request(csr, p.format)
@@ -146,19 +154,23 @@ class IntermediateRoutes(Signing):
         return Response(data={"csr": text, "key_id": key.id, **private}, warnings=[*warnings, *warnings_about(p)])
 
 
-def path_length(issuer: x509.Certificate, asked: int) -> int | None:
-    """Return the path length for a new CA certificate below ``issuer``; None: no limit. Raises InvalidRequest."""
+def path_length(issuer: x509.Certificate, requested: int) -> int | None:
+    """Return the path length for a new CA certificate below ``issuer``, or None for no limit.
+
+    A negative ``requested`` means the maximum allowed. Raises InvalidRequest if the issuer's own limit forbids the
+    length.
+    """
     allowed = issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
     if allowed == 0:
         raise InvalidRequest("the issuer's certificate has a maximum path length of zero: it cannot sign authorities")
-    most = asked if asked >= 0 else None
+    length = requested if requested >= 0 else None
     if allowed is not None:
-        most = allowed - 1 if most is None else most
-        if most >= allowed:
+        length = allowed - 1 if length is None else length
+        if length >= allowed:
             raise InvalidRequest(
-                f"max_path_length {most} is not below that of the issuer, which is {allowed} (RFC 5280, section 6.1)"
+                f"max_path_length {length} is not below that of the issuer, which is {allowed} (RFC 5280, section 6.1)"
             )
-    return most
+    return length
 
 
 def _identifier(text: str) -> bytes:

@@ -1,7 +1,7 @@
 """Signs, stores and revokes certificates, for the routes of this engine and for ACME.
 
-Classes with routes inherit from ``Issuing``. Its methods run in the transaction of their ``storage`` argument. They
-raise InvalidRequest with a message that says what to change.
+Route classes inherit from ``IssuanceBase``. Its methods run in the transaction of their ``storage`` argument, and raise
+InvalidRequest with a message that explains what to change.
 """
 
 from __future__ import annotations
@@ -44,8 +44,10 @@ _DAY = 86400
 
 @dataclass(frozen=True, slots=True)
 class Issued:
-    """A signed certificate, in DER. ``serial``: in the form ``"1f:02:..."``. ``issuers``: its issuer, then the issuer
-    above, and so on. ``warnings``: for the client."""
+    """A signed certificate in DER, with warnings for the client.
+
+    ``serial`` has the form ``"1f:02:..."``. ``issuers`` is the CA chain, starting with the direct issuer.
+    """
 
     der: bytes
     serial: str
@@ -57,7 +59,7 @@ class Issued:
     @property
     def pem(self) -> str:
         """The certificate and its chain in PEM, as TLS servers need them."""
-        return "".join(f"{text}\n" for text in (pem.encode(self.der), *(each.pem for each in self.issuers)))
+        return "".join(f"{text}\n" for text in (pem.encode(self.der), *(issuer.pem for issuer in self.issuers)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +72,8 @@ class Wishes:
 
 
 class Issuing(Store):
+    """Base class with the certificate signing and revocation logic that the routes share."""
+
     async def signing_request(self, der: bytes) -> SigningRequest:
         """Parse a signing request, and verify its signature. Raises InvalidRequest."""
         csr = read(der)
@@ -81,8 +85,10 @@ class Issuing(Store):
         return csr
 
     async def revoke_serial(self, storage: View, serial: str, reason: int = 0) -> float:
-        """Revoke a stored certificate, if necessary. Returns the time of revocation in seconds since the epoch.
-        ``reason``: see ``crl_builder.REASONS``."""
+        """Revoke the stored certificate with this serial number, unless it is already revoked.
+
+        Returns the revocation time in seconds since the epoch. ``reason`` is a code from ``crl_builder.REASONS``.
+        """
         certificate = await self.stored_certificate(storage, serial)
         if certificate is None:
             raise InvalidRequest(f"certificate with serial {serial[:128]} not found.")
@@ -102,18 +108,18 @@ class Issuing(Store):
         return role
 
     async def sign(
-        self, storage: View, names: Names, key: PublicKey, role: RoleFields, issuer_ref: str, wishes: Any,
+        self, storage: View, names: Names, key: PublicKey, role: RoleFields, issuer_ref: str, requested: Any,
         client: Client | None = None, *, exclude_common_name: bool = False,
     ) -> Issued:  # fmt: skip
         """Issue a certificate for ``key`` with ``names``, if ``role`` allows them for ``client``."""
         globs = role.allow_globs_in_identity_templates
         domains = await self._filled(role.allowed_domains, client, globs) if role.allowed_domains_template else None
         uris = await self._filled(role.allowed_uri_sans, client, globs) if role.allowed_uri_sans_template else None
-        alternative = names if exclude_common_name else names.with_common_name()
+        sans = names if exclude_common_name else names.with_common_name()
         if role.enforce_hostnames:
-            alternative = alternative.without_other_hosts()
+            sans = sans.without_other_hosts()
         name_policy.check(
-            alternative,
+            sans,
             role,
             role.allowed_domains if domains is None else domains,
             role.allowed_uri_sans if uris is None else uris,
@@ -122,51 +128,54 @@ class Issuing(Store):
         _check_key(key, role)
         attributes, role_extensions = _of_role(role)
         name = names.common_name
-        long = len(name) > subject.LONGEST_COMMON_NAME and host_name(name) in alternative.hosts
-        names = replace(names, common_name="") if long else names
+        name_too_long = len(name) > subject.LONGEST_COMMON_NAME and host_name(name) in sans.hosts
+        names = replace(names, common_name="") if name_too_long else names
         subject_ = subject.build(attributes, names)
-        extensions = [*certificate_builder.alternative_names(alternative, subject_), *role_extensions]
-        issued = await self._sign(storage, subject_, key, extensions, role, issuer_ref, wishes)
-        if long:
+        extensions = [*certificate_builder.alternative_names(sans, subject_), *role_extensions]
+        issued = await self._sign(storage, subject_, key, extensions, role, issuer_ref, requested)
+        if name_too_long:
             issued.warnings.append(
                 f"The common name is only a subject alternative name: it has {len(name)} characters, but may"
                 f" have only {subject.LONGEST_COMMON_NAME} (RFC 5280)."
             )
         issued.warnings.extend(subject.warnings_about(names.subject_fields))
-        issued.warnings.extend(alternative.warnings)
+        issued.warnings.extend(sans.warnings)
         return issued
 
     async def _filled(self, templates: Sequence[str], client: Client | None, wildcards: bool) -> list[str]:
-        """Fill in identity templates with the values of ``client``. Templates without a value are left out."""
+        """Expand identity templates with the values of ``client``. Templates that have no value are omitted."""
         system = self.context.system
         assert system is not None
-        filled = [await system.fill_template(each, client, wildcards=wildcards) for each in templates]
-        return [each for each in filled if each]
+        filled = [await system.fill_template(template, client, wildcards=wildcards) for template in templates]
+        return [template for template in filled if template]
 
     async def sign_verbatim(
-        self, storage: View, csr: SigningRequest, names: Names, role: RoleFields, issuer_ref: str, wishes: Any
+        self, storage: View, csr: SigningRequest, names: Names, role: RoleFields, issuer_ref: str, requested: Any
     ) -> Issued:
-        """Issue a certificate with the subject and the extensions of ``csr``, except those of the issuer. ``names``
-        stand in for a missing subject, and for missing alternative names."""
+        """Issue a certificate with the subject and extensions of ``csr``, except the extensions that the issuer sets.
+
+        ``names`` are used if the CSR has no subject or no SANs.
+        """
         subject_, copied = csr.subject, csr.copied
         if not csr.name:
             subject_, names = subject.build((), names), names.with_common_name()
-        kinds = {extension.oid for extension, _ in copied}
+        copied_oids = {extension.oid for extension, _ in copied}
         added = [*certificate_builder.alternative_names(names, subject_), *_extensions(role, flags=False)]
-        extensions = [*copied, *(each for each in added if each[0].oid not in kinds)]
-        return await self._sign(storage, subject_, csr.key, extensions, role, issuer_ref, wishes)
+        extensions = [*copied, *(extra for extra in added if extra[0].oid not in copied_oids)]
+        return await self._sign(storage, subject_, csr.key, extensions, role, issuer_ref, requested)
 
     async def _sign(
         self, storage: View, subject: x509.Name, key: PublicKey, extensions: Extensions,
-        role: RoleFields, issuer_ref: str, wishes: Any,
+        role: RoleFields, issuer_ref: str, requested: Any,
     ) -> Issued:  # fmt: skip
+        """Sign a certificate with the role's validity limits, and store it unless the role has ``no_store``."""
         authorities = await self.authorities(storage)
         issuer, _ = authorities.signer(issuer_ref, self.clock.time())
-        valid = within(
-            lifetime(wishes, role, self.lifetimes(), self.clock.time()), issuer.ends, issuer.leaf_not_after_behavior
+        validity = within(
+            lifetime(requested, role, self.lifetimes(), self.clock.time()), issuer.ends, issuer.leaf_not_after_behavior
         )
-        plan = CertificateTemplate(subject, key, valid, extensions)
-        issued = await self.sign_plan(storage, authorities, issuer, plan, role.signature_bits, pss=role.use_pss)
+        template = CertificateTemplate(subject, key, validity, extensions)
+        issued = await self.sign_plan(storage, authorities, issuer, template, role.signature_bits, pss=role.use_pss)
         if not role.no_store:
             self.keep(storage, issued.serial, issued.der)
         return issued
@@ -176,25 +185,30 @@ class Issuing(Store):
         storage: View,
         authorities: Authorities,
         issuer: Issuer,
-        plan: CertificateTemplate,
+        template: CertificateTemplate,
         bits: int,
         *,
         pss: bool,
     ) -> Issued:
-        """Sign the certificate in ``plan`` without storing it. ``bits`` (of the hash) and ``pss`` are for RSA keys.
-        Raises InvalidRequest, also if name constraints do not allow its names."""
+        """Sign the certificate in ``template`` without storing it. ``bits`` (the hash size) and ``pss`` apply to RSA
+        keys.
+
+        Raises InvalidRequest if signing fails or name constraints forbid its names.
+        """
         key = await self.private_key(authorities.keys[issuer.key_id])
-        how = algorithm(key, bits, pss=pss)
+        signature_algorithm = algorithm(key, bits, pss=pss)
         serial = certificate_builder.new_serial()
         urls = await self.urls(storage, issuer.id, issuer.urls)
-        der_ = await certificate_builder.sign_certificate(plan, serial, issuer, urls, key, how)
-        limited = constraints.check(der_, issuer, authorities.parents(issuer))
-        warnings = [*plan.lifetime.warnings, *certificate_builder.warnings_about(plan), *limited]
-        return Issued(der_, serial_text(serial), plan.lifetime, issuer, authorities.chain(issuer), warnings)
+        der_ = await certificate_builder.sign_certificate(template, serial, issuer, urls, key, signature_algorithm)
+        constraint_warnings = constraints.check(der_, issuer, authorities.parents(issuer))
+        warnings = [*template.lifetime.warnings, *certificate_builder.warnings_about(template), *constraint_warnings]
+        return Issued(der_, serial_text(serial), template.lifetime, issuer, authorities.chain(issuer), warnings)
 
     async def private_key(self, key: Key) -> PrivateKey:
-        """Return a private key of the mount, or an object that signs with it if it is outside the server. Raises
-        InvalidRequest if the mount may no longer use that key."""
+        """Return the private key, or a signing proxy for an external key.
+
+        Raises InvalidRequest if the mount is no longer allowed to use the external key.
+        """
         return key.private if not key.external else private_key(await self.external_key(key.external), key.public)
 
     async def external_key(self, reference: str) -> ExternalKey:
@@ -208,39 +222,47 @@ class Issuing(Store):
         return Mount(system.default_ttl(), system.max_ttl()) if system else Mount(32 * _DAY, 32 * _DAY)
 
     async def revoke_certificate(self, storage: View, certificate: x509.Certificate, reason: int = 0) -> float:
-        """Revoke a certificate of this mount's issuers. If it is that of another issuer, that one issues nothing any
-        more. Returns the time of revocation in seconds since the epoch."""
+        """Record the revocation of a certificate, and return the revocation time in seconds since the epoch.
+
+        If it is the certificate of one of the mount's issuers, that issuer can no longer issue certificates.
+        """
         name, der_ = storage_name(serial_text(certificate.serial_number)), certificate.public_bytes(Encoding.DER)
-        named, authorities = authority_of(certificate), await self.authorities(storage)
-        authority = known_authority(authorities, certificate, named)
-        signed = certificate.tbs_certificate_bytes  # the same certificate can have several valid signatures
-        active = (each for each in authorities.issuers.values() if not each.revoked)
-        if ended := [each for each in active if each.certificate.tbs_certificate_bytes == signed]:
-            for each in ended:
-                authorities = authorities.with_issuer(each.revoked_at(self.clock.time()))
+        claimed_authority, authorities = authority_of(certificate), await self.authorities(storage)
+        authority = known_authority(authorities, certificate, claimed_authority)
+        tbs_bytes = certificate.tbs_certificate_bytes  # The same certificate can have several valid signatures.
+        active = (issuer for issuer in authorities.issuers.values() if not issuer.revoked)
+        if revoked_issuers := [issuer for issuer in active if issuer.certificate.tbs_certificate_bytes == tbs_bytes]:
+            for issuer in revoked_issuers:
+                authorities = authorities.with_issuer(issuer.revoked_at(self.clock.time()))
             self.save_authorities(storage, authorities)
-        known = await self.revocation(storage, name)
-        if known and known.authority == authority:
-            return known.time
-        if known and known.authority != named:
+        previous = await self.revocation(storage, name)
+        if previous and previous.authority == authority:
+            return previous.time
+        if previous and previous.authority != claimed_authority:
             raise InvalidRequest("a certificate of another issuer with the same serial number was revoked before")
         if await storage.get(CERTIFICATES + name) is None:
             self.keep(storage, name, der_)  # tidy needs to know when it expires
-        if known:  # under an id that no issuer has, so that no CRL lists it
-            storage.delete(known.entry(name))
-        new = Revocation(known.time if known else self.clock.time(), authority, reason)
-        storage.put(REVOKED + name, new.encode())
-        storage.put(new.entry(name), b"-", new=True)
+        if previous:  # It was revoked under a CA ID that no issuer has, so no CRL lists it yet.
+            storage.delete(previous.entry(name))
+        revocation = Revocation(previous.time if previous else self.clock.time(), authority, reason)
+        storage.put(REVOKED + name, revocation.encode())
+        storage.put(revocation.entry(name), b"-", new=True)
         storage.put(f"{CRLS}{authority}/changed", name.encode())
-        return new.time
+        return revocation.time
 
     async def revocation_of(
         self, storage: ReadView, authorities: Authorities, certificate: x509.Certificate
     ) -> Revocation | None:
         """Like ``revocation``, for a certificate that may come from an issuer outside of this mount."""
-        found = await self.revocation(storage, storage_name(serial_text(certificate.serial_number)))
-        named = authority_of(certificate)
-        return found if found and found.authority in (named, known_authority(authorities, certificate, named)) else None
+        revocation = await self.revocation(storage, storage_name(serial_text(certificate.serial_number)))
+        claimed_authority = authority_of(certificate)
+        return (
+            revocation
+            if revocation
+            and revocation.authority
+            in (claimed_authority, known_authority(authorities, certificate, claimed_authority))
+            else None
+        )
 
     async def revocation(self, storage: ReadView, name: str) -> Revocation | None:
         """Return the revocation of a certificate, or None if it is not revoked. ``name``: from ``storage_name``."""
@@ -251,21 +273,24 @@ class Issuing(Store):
 def authority_of(certificate: x509.Certificate) -> str:
     """Compute the ``authority_id`` of the issuer from the certificate alone."""
     try:
-        named = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
+        key_id = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     except (x509.ExtensionNotFound, ValueError):
-        named = None
-    if named is None and certificate.issuer == certificate.subject:
-        named = subject_key_identifier(certificate)
-    return authority_id(certificate.issuer, named or b"")
+        key_id = None
+    if key_id is None and certificate.issuer == certificate.subject:
+        key_id = subject_key_identifier(certificate)
+    return authority_id(certificate.issuer, key_id or b"")
 
 
-def known_authority(authorities: Authorities, certificate: x509.Certificate, named: str) -> str:
-    """Return ``named`` if an issuer of the mount has this id. If none has, because the certificate does not tell the
-    key of its issuer, return the id of the issuer that signed it, if there is one."""
+def known_authority(authorities: Authorities, certificate: x509.Certificate, claimed_authority: str) -> str:
+    """Return the ID of the CA in this mount that issued ``certificate``, falling back to ``claimed_authority``.
+
+    If no issuer has that ID, for example because the certificate lacks an authority key identifier, the issuer is found
+    by verifying the signature.
+    """
     issuers = authorities.issuers.values()
-    if any(each.authority == named for each in issuers):
-        return named
-    return next((each.authority for each in issuers if issued(each.certificate, certificate)), named)
+    if any(issuer.authority == claimed_authority for issuer in issuers):
+        return claimed_authority
+    return next((issuer.authority for issuer in issuers if issued(issuer.certificate, certificate)), claimed_authority)
 
 
 def _verifies_quickly(key: PublicKey) -> bool:
@@ -288,21 +313,21 @@ def _check_key(key: PublicKey, role: RoleFields) -> None:
 
 def _extensions(role: RoleFields, *, flags: bool = True) -> Extensions:
     """Build the extensions that a role defines, such as key usage. ``flags``: include ``server_flag`` and the like."""
-    found: list[tuple[x509.ExtensionType, bool]] = []
+    extensions: list[tuple[x509.ExtensionType, bool]] = []
     usage = x509_extensions.key_usage(tuple(role.key_usage))
     if usage is not None:
-        found.append((usage, True))
+        extensions.append((usage, True))
     names = [usage for flag, usage in FLAGS.items() if flags and getattr(role, flag)]
     if extended := x509_extensions.extended((*names, *role.ext_key_usage), tuple(role.ext_key_usage_oids)):
-        found.append((x509.ExtendedKeyUsage(extended), False))
+        extensions.append((x509.ExtendedKeyUsage(extended), False))
     if role.basic_constraints_valid_for_non_ca:
-        found.append((x509.BasicConstraints(False, None), True))
+        extensions.append((x509.BasicConstraints(False, None), True))
     if policies := x509_extensions.policies(role.policy_identifiers):
-        found.append((policies, False))
-    return found
+        extensions.append((policies, False))
+    return extensions
 
 
-@lru_cache(256)  # the object of a stored role stays the same until the role changes
+@lru_cache(256)  # A stored role keeps the same object until it changes.
 def _of_role(role: RoleFields) -> tuple[Sequence[x509.RelativeDistinguishedName], Extensions]:
     """Return what all certificates of a role share: a part of the subject, and extensions."""
     return subject.attributes(vars(role)), tuple(_extensions(role))

@@ -16,7 +16,7 @@ from .keypairs import PublicKey, generate
 from .names import Names, asked
 from .role_fields import ALLOW_ALL, FIELDS, JSON, KEY_USAGE, RoleFields
 
-_ENDING = 5  # seconds; a certificate that expires sooner does not need to be revoked
+_ENDING = 5  # A certificate that expires sooner than this is not revoked.
 
 
 class RoleOf(PathIssuer):
@@ -88,27 +88,27 @@ class IssueRoutes(Issuing):
 
     @update("sign-verbatim[/{role}]", "issuer/{issuer_ref}/sign-verbatim[/{role}]")
     async def sign_as_it_is(self, req: Request, p: Verbatim) -> Response:
-        """Sign a request with any names. Only for clients that may get any certificate."""
+        """Sign a CSR verbatim, with any names. Grant this only to clients that may obtain any certificate."""
         responses.check_format(p.format)
-        rules = await self.need_role(req.storage, p.role) if p.role else ALLOW_ALL
-        rules = RoleFields(**{name: getattr(rules, name) for name in FIELDS} | {
+        role = await self.need_role(req.storage, p.role) if p.role else ALLOW_ALL
+        role = RoleFields(**{name: getattr(role, name) for name in FIELDS} | {
             "key_usage": p.key_usage, "ext_key_usage": p.ext_key_usage, "ext_key_usage_oids": p.ext_key_usage_oids,
-            "signature_bits": p.signature_bits or rules.signature_bits, "use_pss": p.use_pss or rules.use_pss,
+            "signature_bits": p.signature_bits or role.signature_bits, "use_pss": p.use_pss or role.use_pss,
             "basic_constraints_valid_for_non_ca": p.basic_constraints_valid_for_non_ca,
-            "policy_identifiers": [],  # they say that the certificate was checked as the role wants it
+            "policy_identifiers": [],  # Policies would assert that the role's checks were applied.
         })  # fmt: skip
-        issuer_ref = _issuer(req, p, rules) if p.role else p.issuer_ref
-        (await self.authorities(req.storage)).signer(issuer_ref, self.clock.time())  # before errors in the CSR
+        issuer_ref = _issuer(req, p, role) if p.role else p.issuer_ref
+        (await self.authorities(req.storage)).signer(issuer_ref, self.clock.time())  # Report issuer errors first.
         csr = await self.signing_request(pem.request(p.csr))
         warnings = []
         if csr.asks_for_authority:
             warnings.append("specified CSR contained a Basic Constraints extension that was ignored during issuance")
-        issued = await self.sign_verbatim(req.storage, csr, asked(p), rules, issuer_ref, p)
-        return self._answer(issued, p, rules, {}, warnings)
+        issued = await self.sign_verbatim(req.storage, csr, asked(p), role, issuer_ref, p)
+        return self._answer(issued, p, role, {}, warnings)
 
     @revoke("certificate")
     async def end_certificate(self, req: Request, lease: Lease) -> None:
-        """Revoke the certificate of a revoked lease. There is nothing to do if it expired: so did the certificate."""
+        """Revoke the certificate of a revoked lease, unless it has expired or is about to."""
         certificate = await self.stored_certificate(req.storage, lease.internal["serial_number"])
         if certificate is not None and certificate.not_valid_after_utc.timestamp() > self.clock.time() + _ENDING:
             await self.revoke_certificate(req.storage, certificate)
@@ -126,12 +126,13 @@ class IssueRoutes(Issuing):
         )
 
     def _answer(self, issued: Issued, p: Leaf, role: RoleFields, key: dict[str, str], warnings: list[str]) -> Response:
+        """Build the response for an issued certificate, with a lease if the role has ``generate_lease``."""
         data = responses.issued(issued, p.format, key, without_roots=p.remove_roots_from_chain)
         data["authority_key_id"] = issued.issuer.key_identifier.hex(":")
         lease = None
         if role.generate_lease and not role.no_store:
-            left = int(data["expiration"] - self.clock.time())
-            lease = Lease("certificate", left, left, renewable=False, internal={"serial_number": issued.serial})
+            ttl = int(data["expiration"] - self.clock.time())
+            lease = Lease("certificate", ttl, ttl, renewable=False, internal={"serial_number": issued.serial})
         return Response(data=data, warnings=[*issued.warnings, *warnings], lease=lease)
 
 
@@ -141,28 +142,28 @@ def _issuer(req: Request, p: Leaf, role: RoleFields) -> str:
 
 
 def _merge(csr: Names, request: Names, role: RoleFields) -> tuple[Names, list[str]]:
-    """Take the names from ``csr`` or from the fields of the ``request``, as ``role`` says. Also returns warnings.
+    """Combine the names in the CSR with those in the request parameters, as the role specifies. Also returns warnings.
 
-    Names that ``csr`` lacks are always taken from the ``request``. The opposite would let clients avoid policies that
-    limit the fields.
+    Names that the CSR lacks are always taken from the parameters. The reverse would let clients bypass policies that
+    restrict the parameters.
     """
-    own_name = role.use_csr_common_name and csr.common_name
-    own_sans = role.use_csr_sans and csr.has_alternative
+    use_csr_name = role.use_csr_common_name and csr.common_name
+    use_csr_sans = role.use_csr_sans and csr.has_alternative
     warnings = []
     for name, ignored in (
-        ("common_name", own_name and request.common_name),
-        ("alt_names", own_sans and (request.hosts or request.emails)),
-        ("ip_sans", own_sans and request.addresses),
-        ("uri_sans", own_sans and request.uris),
-        ("other_sans", own_sans and request.others),
+        ("common_name", use_csr_name and request.common_name),
+        ("alt_names", use_csr_sans and (request.hosts or request.emails)),
+        ("ip_sans", use_csr_sans and request.addresses),
+        ("uri_sans", use_csr_sans and request.uris),
+        ("other_sans", use_csr_sans and request.others),
     ):
         if ignored:
             setting = "use_csr_common_name" if name == "common_name" else "use_csr_sans"
             warnings.append(f'the {name} field was provided but the role is set with "{setting}" set to true')
-    sans = csr if own_sans else request
+    sans = csr if use_csr_sans else request
     serial_number = request.serial_number or (csr.serial_number if role.serial_number_source != JSON else "")
     return Names(
-        csr.common_name if own_name else request.common_name, sans.hosts, sans.emails, sans.addresses,
+        csr.common_name if use_csr_name else request.common_name, sans.hosts, sans.emails, sans.addresses,
         sans.uris, sans.others, serial_number, request.user_ids or csr.user_ids, sans.source,
-        (*(csr.warnings if role.use_csr_sans else ()), *(() if own_sans else request.warnings)),
+        (*(csr.warnings if role.use_csr_sans else ()), *(() if use_csr_sans else request.warnings)),
     ), warnings  # fmt: skip

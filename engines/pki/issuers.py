@@ -61,15 +61,15 @@ class IssuerRoutes(Signing):
         """List the issuers."""
         authorities = await self.authorities(req.storage)
         ids = existing(sorted(id_ for id_ in authorities.issuers if id_ > p.after)[: p.limit if p.limit > 0 else None])
-        shown = {
+        key_info = {
             id_: {
-                "is_default": id_ == authorities.default_issuer, "issuer_name": each.name, "key_id": each.key_id,
-                "serial_number": each.serial,
+                "is_default": id_ == authorities.default_issuer, "issuer_name": issuer.name, "key_id": issuer.key_id,
+                "serial_number": issuer.serial,
             }
             for id_ in ids
-            for each in [authorities.issuers[id_]]
+            for issuer in [authorities.issuers[id_]]
         }  # fmt: skip
-        return {"keys": ids, "key_info": shown}
+        return {"keys": ids, "key_info": key_info}
 
     @read("issuer/{issuer_ref}")
     async def read_issuer(self, req: Request, p: PathIssuer) -> dict[str, Any]:
@@ -79,12 +79,12 @@ class IssuerRoutes(Signing):
 
     @update("issuer/{issuer_ref}")
     async def write_issuer(self, req: Request, p: IssuerFields) -> Response:
-        """Replace the settings of an issuer. Settings that are missing get their defaults."""
+        """Replace the settings of an issuer. Omitted settings are reset to their defaults."""
         return await self._change(req, p, set(IssuerFields.specs))
 
     @patch("issuer/{issuer_ref}")
     async def patch_issuer(self, req: Request, p: IssuerFields) -> Response:
-        """Change the settings of an issuer. Settings that are missing stay as they are."""
+        """Update the settings of an issuer. Omitted settings keep their values."""
         return await self._change(req, p, set(p.given))
 
     @delete("issuer/{issuer_ref}")
@@ -110,8 +110,8 @@ class IssuerRoutes(Signing):
         """Show the certificate of an issuer and its chain (no token needed)."""
         authorities = await self.authorities(req.storage)
         issuer = authorities.need_issuer(p.issuer_ref)
-        shown = described(authorities, issuer)
-        return {name: shown[name] for name in ("ca_chain", "certificate", "issuer_id", "issuer_name")}
+        data = described(authorities, issuer)
+        return {name: data[name] for name in ("ca_chain", "certificate", "issuer_id", "issuer_name")}
 
     @read("issuer/{issuer_ref}/der", auth=False)
     @conditional()
@@ -147,6 +147,7 @@ class IssuerRoutes(Signing):
         return Response(data=described_default(authorities), warnings=warnings)
 
     async def _change(self, req: Request, p: IssuerFields, names: set[str]) -> Response:
+        """Apply the fields in ``names`` from ``p`` to the issuer, save it, and return the response."""
         authorities = await self.authorities(req.storage)
         issuer = changed(authorities, authorities.need_issuer(p.issuer_ref), p, names)
         authorities = authorities.with_issuer(issuer)
@@ -186,13 +187,15 @@ def changed(authorities: Authorities, issuer: Issuer, p: IssuerFields, names: se
             raise InvalidRequest(
                 "the usage crl-signing is not possible: the certificate of this issuer lacks the key usage cRLSign"
             )
-        usage = tuple(each for each in USAGES if each in p.usage)
+        usage = tuple(name for name in USAGES if name in p.usage)
         changes["usage"] = usage if issuer.may_sign_crls else without_crls(usage)
     if "revocation_signature_algorithm" in names:
-        named = ""
+        algorithm_name = ""
         if p.revocation_signature_algorithm and issuer.key_id in authorities.keys:
-            named = named_algorithm(authorities.keys[issuer.key_id].public, p.revocation_signature_algorithm).name
-        changes["revocation_signature_algorithm"] = named
+            algorithm_name = named_algorithm(
+                authorities.keys[issuer.key_id].public, p.revocation_signature_algorithm
+            ).name
+        changes["revocation_signature_algorithm"] = algorithm_name
     if "manual_chain" in names:
         changes["manual_chain"] = _chain(authorities, issuer, p.manual_chain)
     if {*URL_FIELDS, "enable_aia_url_templating"} & names:
@@ -201,17 +204,18 @@ def changed(authorities: Authorities, issuer: Issuer, p: IssuerFields, names: se
 
 
 def _chain(authorities: Authorities, issuer: Issuer, refs: list[str]) -> tuple[str, ...]:
+    """Resolve ``manual_chain`` references to issuer IDs. Raises InvalidRequest unless it starts with ``issuer``."""
     try:
-        found = [issuer if ref == "self" else authorities.need_issuer(ref) for ref in refs]
+        chain = [issuer if ref == "self" else authorities.need_issuer(ref) for ref in refs]
     except InvalidRequest as error:
         raise InvalidRequest(f"manual_chain: {error}") from None
-    if found and found[0].id != issuer.id:
+    if chain and chain[0].id != issuer.id:
         raise InvalidRequest(
-            f"expected first cert in chain to be a self-reference, but was: {refs[0][:128]}/{found[0].id}"
+            f"expected first cert in chain to be a self-reference, but was: {refs[0][:128]}/{chain[0].id}"
         )
-    if len({each.id for each in found}) < len(found):
+    if len({ca.id for ca in chain}) < len(chain):
         raise InvalidRequest("manual_chain names an issuer twice")
-    return tuple(each.id for each in found)
+    return tuple(ca.id for ca in chain)
 
 
 def _urls(urls: Urls, p: IssuerFields, names: set[str]) -> Urls | None:
@@ -227,8 +231,8 @@ def _urls(urls: Urls, p: IssuerFields, names: set[str]) -> Urls | None:
 def described(authorities: Authorities, issuer: Issuer) -> dict[str, Any]:
     """Return the response data for an issuer."""
     urls = issuer.urls or Urls()
-    shown: dict[str, Any] = {
-        "ca_chain": [each.pem + "\n" for each in authorities.chain(issuer)],
+    data: dict[str, Any] = {
+        "ca_chain": [ca.pem + "\n" for ca in authorities.chain(issuer)],
         "certificate": issuer.pem + "\n",
         "issuer_id": issuer.id,
         "issuer_name": issuer.name,
@@ -242,8 +246,8 @@ def described(authorities: Authorities, issuer: Issuer) -> dict[str, Any]:
         "enable_aia_url_templating": urls.templates,
     }
     if issuer.revoked:
-        shown |= {"revocation_time": int(issuer.revoked), "revocation_time_rfc3339": rfc3339(issuer.revoked)}
-    return shown
+        data |= {"revocation_time": int(issuer.revoked), "revocation_time_rfc3339": rfc3339(issuer.revoked)}
+    return data
 
 
 def described_default(authorities: Authorities) -> dict[str, Any]:

@@ -91,7 +91,9 @@ def kind(key: PublicKey | PrivateKey) -> tuple[str, int]:
 
 
 def check_key(key: object, *, weak: bool = False) -> PublicKey:
-    """Return ``key`` if it may be certified. Raises InvalidRequest if it is not supported, or weak unless ``weak``."""
+    """Return ``key`` if it can be certified. Raises InvalidRequest if it is unsupported, or weak and ``weak`` is
+    off.
+    """
     if isinstance(key, ec.EllipticCurvePublicKey):
         if key.curve.name not in _CURVE_NAMES:
             raise InvalidRequest(f"unsupported curve {key.curve.name}: use P-224, P-256, P-384 or P-521")
@@ -113,5 +115,7 @@ def pkcs8(key: PrivateKey) -> bytes:
 
 def private_text(key: PrivateKey, encoding: Encoding, *, as_pkcs8: bool) -> bytes:
     """Encode ``key`` for its owner, in PKCS #8 or in the traditional format of its type (PKCS #1, SEC 1)."""
-    old = not as_pkcs8 and kind(key)[0] in ("rsa", "ec")
-    return key.private_bytes(encoding, PrivateFormat.TraditionalOpenSSL if old else PrivateFormat.PKCS8, NoEncryption())
+    traditional = not as_pkcs8 and kind(key)[0] in ("rsa", "ec")
+    return key.private_bytes(
+        encoding, PrivateFormat.TraditionalOpenSSL if traditional else PrivateFormat.PKCS8, NoEncryption()
+    )

@@ -41,10 +41,10 @@ class KeyRoutes(Signing):
         """List the keys."""
         authorities = await self.authorities(req.storage)
         ids = existing(sorted(id_ for id_ in authorities.keys if id_ > p.after)[: p.limit if p.limit > 0 else None])
-        shown = {
+        key_info = {
             id_: {"is_default": id_ == authorities.default_key, "key_name": authorities.keys[id_].name} for id_ in ids
         }
-        return {"keys": ids, "key_info": shown}
+        return {"keys": ids, "key_info": key_info}
 
     @read("key/{key_ref}")
     async def read_key(self, req: Request, p: KeyRef) -> dict[str, Any]:
@@ -70,7 +70,7 @@ class KeyRoutes(Signing):
         key = authorities.key(p.key_ref)
         if key is None:
             return None
-        if users := [each.id for each in authorities.issuers.values() if each.key_id == key.id]:
+        if users := [issuer.id for issuer in authorities.issuers.values() if issuer.key_id == key.id]:
             raise InvalidRequest(f"Failed to Delete Key.  Key in Use by Issuer: {users[0]}")
         self.save_authorities(req.storage, authorities.without_key(key))
         if key.id != authorities.default_key:
@@ -89,28 +89,28 @@ class KeyRoutes(Signing):
 
     @update("keys/generate/exported")
     async def generate_exported(self, req: Request, p: KeyFields) -> dict[str, Any]:
-        """Generate a key, and return the private key this one time."""
+        """Generate a key and return its private key, which cannot be retrieved later."""
         key = await self._make(req, p, "exported")
         return {**_shown(key), "private_key": responses.key(key.private, "pem", "")["private_key"]}
 
     @update("keys/generate/kms")
     async def use_external(self, req: Request, p: KeyFields) -> dict[str, Any]:
-        """Use a key that stays outside the server. See ``sys/external-keys``."""
+        """Register an external key, such as one in a KMS. See ``sys/external-keys``."""
         key = await self._make(req, p, "kms")
         return {**_shown(key), "external_key_ref": key.external}
 
     @update("keys/import")
     async def import_key(self, req: Request, p: Imported) -> Response:
         """Import one private key."""
-        found = await pem.bundle(p.pem_bundle)
-        if found.certificates or len(found.keys) != 1:
+        bundle = await pem.bundle(p.pem_bundle)
+        if bundle.certificates or len(bundle.keys) != 1:
             raise InvalidRequest("only a single key can be present within the pem_bundle for importing")
         authorities = await self.authorities(req.storage)
-        key = new_key(new_id(), check_name("key", p.key_name, {}), found.keys[0])
-        for known in authorities.keys.values():
-            if known.spki == key.spki:
+        key = new_key(new_id(), check_name("key", p.key_name, {}), bundle.keys[0])
+        for existing_key in authorities.keys.values():
+            if existing_key.spki == key.spki:
                 return Response(
-                    data=_shown(known), warnings=["Key already imported, use key/ endpoint to update name."]
+                    data=_shown(existing_key), warnings=["Key already imported, use key/ endpoint to update name."]
                 )
         check_name("key", key.name, authorities.key_names)
         self.save_authorities(req.storage, authorities.with_key(key))

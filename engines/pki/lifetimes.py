@@ -1,4 +1,4 @@
-"""The validity period of a certificate: what the request asks for, within the limits of role, mount and issuer."""
+"""The validity period of a certificate: the requested one, within the limits of the role, mount and issuer."""
 
 from __future__ import annotations
 
@@ -46,96 +46,103 @@ class Lifetime:
     warnings: Sequence[str] = ()
 
 
-def moment(text: str, what: str) -> float:
-    """Convert a time such as ``2030-12-31T00:00:00Z`` to seconds since the epoch, and empty text to 0. Raises
-    InvalidRequest, whose message calls the time ``what``."""
+def moment(text: str, field_name: str) -> float:
+    """Convert a time such as ``2030-12-31T00:00:00Z`` to seconds since the epoch, and an empty string to 0.
+
+    Raises InvalidRequest, with ``field_name`` in the message, if the time is invalid.
+    """
     if not text:
         return 0.0
     try:
         return float(parse_moment(text) or 0)
     except ValueError as error:
-        raise InvalidRequest(f"{what}: {error}; expected a form such as 2030-12-31T00:00:00Z") from None
+        raise InvalidRequest(f"{field_name}: {error}; expected a form such as 2030-12-31T00:00:00Z") from None
 
 
-def lifetime(wishes: Wishes, limits: Limits, mount: Mount, now: float) -> Lifetime:
-    """Return the validity period of a certificate that is made at ``now``. ``within`` applies the limit of the issuer.
-    Raises InvalidRequest."""
-    if wishes.not_after and limits.not_after_bound == "forbid":
+def lifetime(requested: Wishes, limits: Limits, mount: Mount, now: float) -> Lifetime:
+    """Return the validity period of a certificate issued at ``now``, within the limits of the role and the mount.
+
+    ``limit_to_issuer_expiry`` applies the issuer's limit. Raises InvalidRequest if the request violates the role's
+    bounds.
+    """
+    if requested.not_after and limits.not_after_bound == "forbid":
         raise InvalidRequest("not_after_bound is set to forbid. not_after cannot be provided.")
-    if wishes.not_after and wishes.ttl:
+    if requested.not_after and requested.ttl:
         raise InvalidRequest(
             "Either ttl or not_after should be provided. Both should not be provided in the same request."
         )
-    asked = [moment(text, "not_after") for text in (limits.not_after, wishes.not_after)]
-    if limits.not_after and wishes.ttl:
-        asked.append(now + wishes.ttl)
-    ends = min(filter(None, asked), default=0.0)
-    longest = min(limits.max_ttl or mount.max_ttl, mount.max_ttl)
+    candidates = [moment(text, "not_after") for text in (limits.not_after, requested.not_after)]
+    if limits.not_after and requested.ttl:
+        candidates.append(now + requested.ttl)
+    not_after = min(filter(None, candidates), default=0.0)
+    max_ttl = min(limits.max_ttl or mount.max_ttl, mount.max_ttl)
     if limits.not_after and not limits.max_ttl:
-        longest = sys.maxsize  # who may write the role decides
-    usual = min(limits.ttl or mount.default_ttl, longest)
-    if wishes.not_after and limits.not_after_bound == "ttl-limited" and ends > now + usual:
+        max_ttl = sys.maxsize  # A not_after set in the role overrides the mount's maximum TTL.
+    default_ttl = min(limits.ttl or mount.default_ttl, max_ttl)
+    if requested.not_after and limits.not_after_bound == "ttl-limited" and not_after > now + default_ttl:
         raise InvalidRequest(
             "not_after_bound is set to ttl-limited. Cannot satisfy request as that would result in notAfter of"
-            f" {rfc3339(ends)} that is beyond the TTL of {format_duration(usual)}"
+            f" {rfc3339(not_after)} that is beyond the TTL of {format_duration(default_ttl)}"
         )
     warnings = []
-    if not ends:
-        ttl = wishes.ttl or limits.ttl or mount.default_ttl
-        if ttl > longest:
+    if not not_after:
+        ttl = requested.ttl or limits.ttl or mount.default_ttl
+        if ttl > max_ttl:
             warnings.append(
-                f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(longest)}", so maxTTL'
+                f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(max_ttl)}", so maxTTL'
                 " is being used"
             )
-            ttl = longest
-        ends = now + ttl
-    elif ends > now + longest:
+            ttl = max_ttl
+        not_after = now + ttl
+    elif not_after > now + max_ttl:
         warnings.append(
-            f'not_after {rfc3339(ends)} is later than the maximum TTL "{format_duration(longest)}" permits, so the'
+            f'not_after {rfc3339(not_after)} is later than the maximum TTL "{format_duration(max_ttl)}" permits, so the'
             " certificate ends earlier"
         )
-        ends = now + longest
+        not_after = now + max_ttl
     if limits.not_after_bound not in ("", "permit", "ttl-limited", "forbid"):
         latest = moment(limits.not_after_bound, "not_after_bound")
-        if ends > latest:
+        if not_after > latest:
             raise InvalidRequest(
                 f"not_after_bound is set to {limits.not_after_bound}. Cannot satisfy request as that would result in"
-                f" notAfter of {rfc3339(ends)} that is beyond the maximum timestamp of {limits.not_after_bound}"
+                f" notAfter of {rfc3339(not_after)} that is beyond the maximum timestamp of {limits.not_after_bound}"
             )
-    if ends <= now:
-        raise InvalidRequest(f"the certificate would be expired from the beginning: not_after is {rfc3339(ends)}")
-    begins = _begins(wishes, limits, now)
-    if begins > ends:
+    if not_after <= now:
+        raise InvalidRequest(f"the certificate would be expired from the beginning: not_after is {rfc3339(not_after)}")
+    not_before = _begins(requested, limits, now)
+    if not_before > not_after:
         raise InvalidRequest(
-            f"The certificate's Not Before ({rfc3339(begins)}) is later than the certificate's Not After"
-            f" ({rfc3339(ends)})"
+            f"The certificate's Not Before ({rfc3339(not_before)}) is later than the certificate's Not After"
+            f" ({rfc3339(not_after)})"
         )
-    return Lifetime(begins, ends, warnings)
+    return Lifetime(not_before, not_after, warnings)
 
 
-def _begins(wishes: Wishes, limits: Limits, now: float) -> float:
-    usual = now - limits.not_before_duration
-    if wishes.not_before and limits.not_before_bound == "forbid":
+def _begins(requested: Wishes, limits: Limits, now: float) -> float:
+    default_start = now - limits.not_before_duration
+    if requested.not_before and limits.not_before_bound == "forbid":
         raise InvalidRequest("not_before_bound is set to forbid. not_before cannot be provided.")
-    begins = moment(limits.not_before or wishes.not_before, "not_before")
-    if begins and limits.not_before_bound == "duration" and begins < usual:
+    not_before = moment(limits.not_before or requested.not_before, "not_before")
+    if not_before and limits.not_before_bound == "duration" and not_before < default_start:
         raise InvalidRequest(
             "not_before_bound is set to duration. Cannot satisfy request as it would result in notBefore of"
-            f" {rfc3339(begins)} that is older than the allowed not_before_duration of"
+            f" {rfc3339(not_before)} that is older than the allowed not_before_duration of"
             f" {format_duration(limits.not_before_duration)}"
         )
-    return begins or usual
+    return not_before or default_start
 
 
-def within(lifetime: Lifetime, issuer_ends: float, behavior: str) -> Lifetime:
-    """Apply the limit of an issuer that expires at ``issuer_ends``. ``behavior`` is its leaf_not_after_behavior. Raises
-    InvalidRequest."""
-    if lifetime.ends <= issuer_ends or behavior == "permit":
+def within(lifetime: Lifetime, issuer_expiry: float, behavior: str) -> Lifetime:
+    """Apply the issuer's ``leaf_not_after_behavior`` to a validity period that may outlast ``issuer_expiry``.
+
+    The period is truncated or permitted as it is. For any other ``behavior``, InvalidRequest is raised.
+    """
+    if lifetime.ends <= issuer_expiry or behavior == "permit":
         return lifetime
     if behavior == "truncate":
-        return Lifetime(lifetime.begins, issuer_ends, lifetime.warnings)
+        return Lifetime(lifetime.begins, issuer_expiry, lifetime.warnings)
     raise InvalidRequest(
         f"cannot satisfy request, as TTL would result in notAfter of {rfc3339(lifetime.ends)} that is beyond the"
-        f" expiration of the CA certificate at {rfc3339(issuer_ends)}: ask for a shorter ttl, or set"
+        f" expiration of the CA certificate at {rfc3339(issuer_expiry)}: ask for a shorter ttl, or set"
         " leaf_not_after_behavior=truncate for the issuer"
     )

@@ -18,37 +18,38 @@ _HOST_OR_GLOB = re.compile(rf"(?:[a-z0-9-]*\*[a-z0-9-]*\.)?{HOST_LABEL}(?:\.{HOS
 _LOCAL_HOSTS = ("localhost", "*.localhost", "localdomain")
 
 
-def check(names: Names, role: RoleFields, domains: Sequence[str], uri_patterns: Sequence[str], display: str) -> None:
+def check(
+    names: Names, role: RoleFields, domains: Sequence[str], uri_patterns: Sequence[str], display_name: str
+) -> None:
     """Raise InvalidRequest for the first name that ``role`` does not allow.
 
-    ``domains`` and ``uri_patterns`` are those of the role, with templates filled in. ``display`` is the display name of
-    the token.
+    ``domains`` and ``uri_patterns`` are the role's, with identity templates expanded. ``display_name`` is the token's.
     """
     if role.require_cn and not names.common_name:
         raise InvalidRequest(
             'the common_name field is required, or must be provided in a CSR with "use_csr_common_name" set to true, '
             'unless "require_cn" is set to false'
         )
-    if names.common_name and not _common_name_allowed(names.common_name, role, domains, display):
+    if names.common_name and not _common_name_allowed(names.common_name, role, domains, display_name):
         raise InvalidRequest(f"common name {names.common_name[:256]} not allowed by this role")
     for host in names.hosts:
-        if not _allowed(host, role, domains, display):
+        if not _allowed(host, role, domains, display_name):
             raise InvalidRequest(f"subject alternate name {host} not allowed by this role")
     for email in names.emails:
-        if not _allowed(email, role, domains, display):
+        if not _allowed(email, role, domains, display_name):
             raise InvalidRequest(f"email address {email} not allowed by this role")
     _check_addresses(names, role)
     _check_uris(names, uri_patterns)
     _check_others(names, role)
-    for text, patterns, what in (
+    for text, patterns, message in (
         (names.serial_number, role.allowed_serial_numbers, "serial_number {} not allowed by this role"),
-        *((each, role.allowed_user_ids, "user_id {} is not allowed by this role") for each in names.user_ids),
+        *((user_id, role.allowed_user_ids, "user_id {} is not allowed by this role") for user_id in names.user_ids),
     ):
         if text and not any(fnmatchcase(text, _glob(pattern)) for pattern in patterns):
-            raise InvalidRequest(what.format(text[:128]))
+            raise InvalidRequest(message.format(text[:128]))
 
 
-def _common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display: str) -> bool:
+def _common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
     validations = role.cn_validations
     if "disabled" in validations:
         return True
@@ -59,10 +60,10 @@ def _common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], di
         return False
     if name.endswith("."):
         raise InvalidRequest(f"the common name {name[:256]} ends in a dot, which a certificate's names do not")
-    return _allowed(name, role, domains, display)
+    return _allowed(name, role, domains, display_name)
 
 
-def _allowed(name: str, role: RoleFields, domains: Sequence[str], display: str) -> bool:
+def _allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
     """Return whether ``role`` allows a host name, or the host of an e-mail address."""
     _, at, host = name.rpartition("@")
     if not host.isascii():
@@ -73,26 +74,32 @@ def _allowed(name: str, role: RoleFields, domains: Sequence[str], display: str) 
         return False
     if role.allow_any_name:
         return True
-    host, whole = host.lower(), name.lower()
+    host, full_name = host.lower(), name.lower()
     if role.allow_localhost and _matches(host, _LOCAL_HOSTS, bare=True, below=role.allow_subdomains):
         return True
-    if role.allow_token_displayname and display:
-        if whole == display.lower():
+    if role.allow_token_displayname and display_name:
+        if full_name == display_name.lower():
             return True
-        if role.allow_subdomains and host.endswith("." + display.lower()):
+        if role.allow_subdomains and host.endswith("." + display_name.lower()):
             return True
-    known = [domain.lower() for domain in domains]
-    if role.allow_bare_domains and at and whole in known:
+    allowed_domains = [domain.lower() for domain in domains]
+    if role.allow_bare_domains and at and full_name in allowed_domains:
         return True
-    if _matches(host, known, bare=role.allow_bare_domains, below=role.allow_subdomains):
+    if _matches(host, allowed_domains, bare=role.allow_bare_domains, below=role.allow_subdomains):
         return True
     if not role.allow_glob_domains:
         return False
-    # Whoever asks for an e-mail address may choose what is before the @. So only a pattern with an @ is for all of it.
-    return any(fnmatchcase(whole if "@" in each else host, _glob(each)) for each in known if "*" in each)
+    # The client chooses the local part of an e-mail address, so a pattern is matched against the whole address only if
+    # it contains an @.
+    return any(
+        fnmatchcase(full_name if "@" in pattern else host, _glob(pattern))
+        for pattern in allowed_domains
+        if "*" in pattern
+    )
 
 
 def _matches(host: str, domains: Iterable[str], *, bare: bool, below: bool) -> bool:
+    """Return whether ``host`` equals one of ``domains`` (if ``bare``) or is a subdomain of one (if ``below``)."""
     return any((bare and host == domain) or (below and host.endswith("." + domain)) for domain in domains if domain)
 
 
@@ -127,9 +134,9 @@ def _check_others(names: Names, role: RoleFields) -> None:
     if "*" in role.allowed_other_sans:
         return
     allowed = other_names(role.allowed_other_sans, "allowed_other_sans")
-    for each in names.others:
-        patterns = [one.value for one in allowed if one.oid == each.oid]
+    for other_san in names.others:
+        patterns = [rule.value for rule in allowed if rule.oid == other_san.oid]
         if not patterns:
-            raise InvalidRequest(f"other SAN OID {each.oid} not allowed by this role")
-        if not any(fnmatchcase(each.value, _glob(pattern)) for pattern in patterns):
-            raise InvalidRequest(f"other SAN {each.value[:128]} not allowed for OID {each.oid} by this role")
+            raise InvalidRequest(f"other SAN OID {other_san.oid} not allowed by this role")
+        if not any(fnmatchcase(other_san.value, _glob(pattern)) for pattern in patterns):
+            raise InvalidRequest(f"other SAN {other_san.value[:128]} not allowed for OID {other_san.oid} by this role")

@@ -44,7 +44,10 @@ class OtherName:
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """The names of one certificate. ``source`` tells in messages where they come from. ``warnings``: for the client."""
+    """The subject names and SANs of one certificate, with warnings for the client.
+
+    ``source`` is used in error messages to say where the names came from.
+    """
 
     common_name: str = ""
     hosts: tuple[str, ...] = ()
@@ -73,14 +76,16 @@ class Names:
         )  # fmt: skip
 
     def without_other_hosts(self) -> Names:
-        """Leave out the names that are valid in DNS, but not for hosts, such as ``a_b.example.com``."""
-        if not (others := [each for each in self.hosts if not _HOST.fullmatch(each)]):
+        """Return a copy without the DNS names that are not valid host names, such as ``a_b.example.com``, with
+        warnings.
+        """
+        if not (invalid := [host for host in self.hosts if not _HOST.fullmatch(host)]):
             return self
         warnings = [
-            f"{each[:256]!r} was left out: it is not a host name (RFC 5280), as the role's enforce_hostnames requires"
-            for each in others
+            f"{host[:256]!r} was left out: it is not a host name (RFC 5280), as the role's enforce_hostnames requires"
+            for host in invalid
         ]
-        hosts = tuple(each for each in self.hosts if each not in others)
+        hosts = tuple(host for host in self.hosts if host not in invalid)
         return replace(self, hosts=hosts, warnings=(*self.warnings, *warnings))
 
     @property
@@ -109,9 +114,9 @@ def unique(names: Iterable[T]) -> tuple[T, ...]:
 
 
 def host_name(name: str) -> str:
-    """Convert ``name`` to ASCII, as certificates need it. Returns an empty string if it is not a valid DNS name.
+    """Convert ``name`` to the ASCII form used in certificates. Returns an empty string if it is not a valid DNS name.
 
-    Underscores are valid in DNS names, but not in host names. Roles with ``enforce_hostnames`` refuse them.
+    Underscores are valid in DNS names, but not in host names. Roles with ``enforce_hostnames`` do not allow them.
     """
     star, rest = ("*.", name[2:]) if name.startswith("*.") else ("", name)
     if not rest.isascii():
@@ -135,7 +140,7 @@ def email_address(name: str) -> str:
 def ip_address(text: str) -> Address | None:
     """Parse an IP address. Returns None if it is not valid, or has a zone, which certificates cannot contain."""
     if ":" not in text and not text[-1:].isdigit():
-        return None  # quickly, because most names are host names
+        return None  # Fast path: most names are host names.
     try:
         return plain(ipaddress.ip_address(text)) if "%" not in text else None
     except ValueError:
@@ -143,35 +148,35 @@ def ip_address(text: str) -> Address | None:
 
 
 def plain(address: Address) -> Address:
-    """Return the IPv4 address inside ``::ffff:192.0.2.1``. Clients that connect to it look for that."""
+    """Convert an IPv4-mapped address (``::ffff:192.0.2.1``) to IPv4, the form that clients look for in certificates."""
     return getattr(address, "ipv4_mapped", None) or address
 
 
 def alternative_names(texts: Iterable[str]) -> Names:
     """Split the values of ``alt_names`` into host names, e-mail addresses and IP addresses. There is a warning for each
     that is none of these."""
-    hosts, emails, found, warnings = [], [], [], []
+    hosts, emails, ips, warnings = [], [], [], []
     for text in filter(None, map(str.strip, texts)):
         if "@" in text and (email := email_address(text)):
             emails.append(email)
         elif (address := ip_address(text)) is not None:
-            found.append(address)
+            ips.append(address)
         elif host := host_name(text):
             hosts.append(host)
         else:
             kind = "a valid e-mail address" if "@" in text else "a valid host name, and names are separated by commas"
             warnings.append(f"{text[:256]!r} was left out of the alternative names: it is not {kind} (RFC 5280)")
-    return Names("", unique(hosts), unique(emails), unique(found), warnings=tuple(warnings))
+    return Names("", unique(hosts), unique(emails), unique(ips), warnings=tuple(warnings))
 
 
 def addresses(texts: Iterable[str]) -> tuple[Address, ...]:
-    found = []
+    parsed = []
     for text in texts:
         address = ip_address(text.strip())
         if address is None:
             raise InvalidRequest(f'the value "{text[:64]}" is not a valid IP address')
-        found.append(address)
-    return tuple(found)
+        parsed.append(address)
+    return tuple(parsed)
 
 
 def uris(texts: Iterable[str]) -> tuple[str, ...]:
@@ -183,9 +188,9 @@ def uris(texts: Iterable[str]) -> tuple[str, ...]:
     return tuple(texts)
 
 
-def other_names(texts: Iterable[str], what: str = "requested other SAN") -> tuple[OtherName, ...]:
-    """Parse other names such as ``"1.2.3;UTF8:text"``. Messages call them ``what``. Raises InvalidRequest."""
-    found = []
+def other_names(texts: Iterable[str], label: str = "requested other SAN") -> tuple[OtherName, ...]:
+    """Parse other SANs such as ``"1.2.3;UTF8:text"``. Raises InvalidRequest, with ``label`` in the message."""
+    parsed = []
     for text in filter(None, texts):
         oid, semicolon, rest = text.partition(";")
         kind, colon, value = rest.partition(":")
@@ -199,9 +204,9 @@ def other_names(texts: Iterable[str], what: str = "requested other SAN") -> tupl
         elif not is_oid(oid):
             problem = f'"{oid[:128]}" is no object identifier in other SAN "{text[:256]}"'
         if problem:
-            raise InvalidRequest(f"could not parse {what}: {problem}")
-        found.append(OtherName(oid, value))
-    return tuple(found)
+            raise InvalidRequest(f"could not parse {label}: {problem}")
+        parsed.append(OtherName(oid, value))
+    return tuple(parsed)
 
 
 def is_oid(text: str) -> bool:
@@ -215,17 +220,17 @@ def is_oid(text: str) -> bool:
 
 
 def asked(p: Any) -> Names:
-    """Return the names in the fields of a request. No role is checked yet. Raises InvalidRequest."""
+    """Parse the names in a request's parameters, without checking them against a role. Raises InvalidRequest."""
     if not p.common_name.isprintable():
         raise InvalidRequest("the common name has characters that cannot be printed")
     texts = p.alt_names.split(",")
     if len(texts) + len(p.ip_sans) + len(p.uri_sans) + len(p.other_sans) > MOST_NAMES:
         raise InvalidRequest(f"a certificate has at most {MOST_NAMES} names")
-    found = alternative_names(texts)
-    relative = [f"{each[:256]!r} has no scheme, such as spiffe://, which URIs in certificates need (RFC 5280)"
-                for each in p.uri_sans if not _WITH_SCHEME.match(each)]  # fmt: skip
+    sans = alternative_names(texts)
+    uri_warnings = [f"{uri[:256]!r} has no scheme, such as spiffe://, which URIs in certificates need (RFC 5280)"
+                for uri in p.uri_sans if not _WITH_SCHEME.match(uri)]  # fmt: skip
     return Names(
-        p.common_name, found.hosts, found.emails, unique((*found.addresses, *addresses(p.ip_sans))), uris(p.uri_sans),
+        p.common_name, sans.hosts, sans.emails, unique((*sans.addresses, *addresses(p.ip_sans))), uris(p.uri_sans),
         other_names(p.other_sans), p.serial_number, tuple(getattr(p, "user_ids", ())),
-        warnings=(*found.warnings, *relative),
+        warnings=(*sans.warnings, *uri_warnings),
     )  # fmt: skip

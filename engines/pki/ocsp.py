@@ -1,6 +1,6 @@
-"""``ocsp``: tells clients whether a certificate is revoked (RFC 6960).
+"""``ocsp``: the OCSP responder, which reports whether a certificate is revoked (RFC 6960).
 
-Most clients send the same requests, about the certificates in use, so signed responses are cached for a while.
+Most clients send identical requests about the certificates in use, so signed responses are cached briefly.
 """
 
 from __future__ import annotations
@@ -73,13 +73,14 @@ class OcspRoutes(Status):
         return await self._respond(req.storage, body)
 
     async def _respond(self, storage: ReadView, body: bytes) -> Response:
-        known = self._answers.get(body)
+        """Return the signed response to a DER OCSP request, from the cache if its dependencies are unchanged."""
+        cached = self._answers.get(body)
         if (
-            known is not None
-            and known.until > self.clock.time()
-            and known.basis == await self._basis(storage, known.serial)
+            cached is not None
+            and cached.until > self.clock.time()
+            and cached.basis == await self._basis(storage, cached.serial)
         ):
-            return Response(body=known.body, content_type=_TYPE)
+            return Response(body=cached.body, content_type=_TYPE)
         if len(body) > _LONGEST:
             return _error(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
         try:
@@ -94,13 +95,13 @@ class OcspRoutes(Status):
         if settings["ocsp_disable"]:
             return _error(ocsp.OCSPResponseStatus.UNAUTHORIZED)
         authorities = await self.authorities(storage)
-        subject = next((each for each in authorities.issuers.values() if _is(each, request, algorithm)), None)
+        subject = next((issuer for issuer in authorities.issuers.values() if _is(issuer, request, algorithm)), None)
         signer = _signer(authorities, subject)
         if signer is None:
             return _error(ocsp.OCSPResponseStatus.UNAUTHORIZED)
         serial = storage_name(serial_text(request.serial_number))
-        basis = await self._basis(storage, serial)
-        now, lasts = self.clock.time(), parse_duration(settings["ocsp_expiry"])
+        dependencies = await self._basis(storage, serial)
+        now, ttl = self.clock.time(), parse_duration(settings["ocsp_expiry"])
         revocation = await self.revocation(storage, serial) if subject else None
         if revocation and subject and revocation.authority != subject.authority:
             revocation = None  # another issuer revoked a certificate with this serial number
@@ -113,19 +114,19 @@ class OcspRoutes(Status):
             else ocsp.OCSPCertStatus.REVOKED if revocation
             else ocsp.OCSPCertStatus.GOOD,
             this_update=utc_datetime(now),
-            next_update=utc_datetime(now + lasts) if lasts else None,
+            next_update=utc_datetime(now + ttl) if ttl else None,
             revocation_time=utc_datetime(revocation.time) if revocation else None,
             revocation_reason=REASONS.get(revocation.reason) if revocation else None,
         ).responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)  # fmt: skip
         if nonce is not None:
             builder = builder.add_extension(nonce, False)
         key = await self.private_key(authorities.keys[signer.key_id])
-        answer = await _signed(builder, key, signer.revocation_signature_algorithm)
-        if nonce is None and lasts:
+        signed = await _signed(builder, key, signer.revocation_signature_algorithm)
+        if nonce is None and ttl:
             if len(self._answers) >= _KEPT:
                 self._answers.clear()
-            self._answers[body] = _Answer(answer, serial, basis, now + min(_KEPT_SECONDS, lasts / 2))
-        return Response(body=answer, content_type=_TYPE)
+            self._answers[body] = _Answer(signed, serial, dependencies, now + min(_KEPT_SECONDS, ttl / 2))
+        return Response(body=signed, content_type=_TYPE)
 
     async def _basis(self, storage: ReadView, serial: str) -> tuple[bytes | None, ...]:
         """Return the stored values that a response depends on. ``serial`` is in the form of ``storage_name``."""
@@ -141,11 +142,11 @@ def _signer(authorities: Authorities, subject: Issuer | None) -> Issuer | None:
     """Return an issuer that may sign responses about certificates of ``subject``, or None. For certificates of unknown
     issuers, ``subject`` is None and the default issuer signs."""
     if subject is None:
-        same = [found] if (found := authorities.issuer(DEFAULT)) else []
+        candidates = [default] if (default := authorities.issuer(DEFAULT)) else []
     else:
-        same = [each for each in authorities.issuers.values() if each.authority == subject.authority]
-    able = (each for each in same if "ocsp-signing" in each.usage and each.key_id in authorities.keys)
-    return next(able, None)
+        candidates = [issuer for issuer in authorities.issuers.values() if issuer.authority == subject.authority]
+    signers = (issuer for issuer in candidates if "ocsp-signing" in issuer.usage and issuer.key_id in authorities.keys)
+    return next(signers, None)
 
 
 def _nonce(request: ocsp.OCSPRequest) -> OCSPNonce | None:
@@ -158,10 +159,10 @@ def _nonce(request: ocsp.OCSPRequest) -> OCSPNonce | None:
 
 
 async def _signed(builder: Any, key: PrivateKey, name: str) -> bytes:
-    """Return the response in DER. ``name``: of the signature algorithm."""
-    how = named_algorithm(key, name)
-    answer = await run_signing(key, builder.sign, key, how.hash)  # the library has no PSS for OCSP responses
-    raw: bytes = answer.public_bytes(Encoding.DER)
+    """Sign an OCSP response with the hash of the signature algorithm ``name``, and return it in DER."""
+    algorithm = named_algorithm(key, name)
+    response = await run_signing(key, builder.sign, key, algorithm.hash)  # the library has no PSS for OCSP responses
+    raw: bytes = response.public_bytes(Encoding.DER)
     return raw
 
 

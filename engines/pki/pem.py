@@ -38,7 +38,7 @@ _HEADERS = re.compile(r"^\s*(?:[\w-]+:.*\n)+\s*\n", re.ASCII)  # RFC 1421 header
 _CERTIFICATES = {"CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"}
 _REQUESTS = {"CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"}
 _CHAIN = asn1.encode_der(x509.ObjectIdentifier("1.2.840.113549.1.7.2"))
-"""The type of a certificate chain in PKCS #7. Windows saves it with the label of a single certificate."""
+"""The OID that marks a PKCS #7 certificate chain. Windows saves such chains with the PEM label of one certificate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,73 +133,79 @@ def revocation_list(text: str) -> x509.CertificateRevocationList:
     raise InvalidRequest("the provided PEM data has no CRL")
 
 
-def _blocks(text: str, what: str, *, shortest: int = _SHORTEST) -> Iterator[tuple[str, bytes]]:
+def _blocks(text: str, description: str, *, shortest: int = _SHORTEST) -> Iterator[tuple[str, bytes]]:
     """Yield the label and DER of each PEM block. Raises InvalidRequest, also if there is no block."""
     text = text.replace("\0", "")
     if len(text) < shortest:
         raise InvalidRequest(
-            f"{what} was too short; perhaps a path was passed to the API rather than the contents of a PEM file"
+            f"{description} was too short; perhaps a path was passed to the API rather than the contents of a PEM file"
         )
     if len(text) > LONGEST:
-        raise InvalidRequest(f"{what} is too long: at most {LONGEST} characters")
-    found = list(_BLOCK.finditer(text.replace("\\n", "\n") if "\n" not in text else text))
-    if len(found) < text.count("-----BEGIN "):
-        raise InvalidRequest(f"{what} has a PEM block without its end: a '-----END ...-----' line is missing")
-    if not found:
-        raise InvalidRequest(f"{what} contains no data in PEM: a '-----BEGIN ...-----' line is missing")
-    for number, block in enumerate(found, 1):
+        raise InvalidRequest(f"{description} is too long: at most {LONGEST} characters")
+    blocks = list(_BLOCK.finditer(text.replace("\\n", "\n") if "\n" not in text else text))
+    if len(blocks) < text.count("-----BEGIN "):
+        raise InvalidRequest(f"{description} has a PEM block without its end: a '-----END ...-----' line is missing")
+    if not blocks:
+        raise InvalidRequest(f"{description} contains no data in PEM: a '-----BEGIN ...-----' line is missing")
+    for number, block in enumerate(blocks, 1):
         if "Proc-Type" in block[2]:
-            raise InvalidRequest(f"{what} has an encrypted private key: remove its password first")
+            raise InvalidRequest(f"{description} has an encrypted private key: remove its password first")
         try:
             der = b64decode("".join(_HEADERS.sub("", block[2]).split()), validate=True)
         except ValueError:
-            raise InvalidRequest(f"PEM block {number} of the {what} is not valid base64") from None
+            raise InvalidRequest(f"PEM block {number} of the {description} is not valid base64") from None
         yield block[1], first_value(der) if block[1] == "TRUSTED CERTIFICATE" else der
 
 
-def _chain(der: bytes, what: str) -> list[x509.Certificate]:
+def _chain(der: bytes, description: str) -> list[x509.Certificate]:
     """Return the certificates in a PKCS #7 message (RFC 2315)."""
     from cryptography.hazmat.primitives.serialization import pkcs7  # imported here because it is slow
 
     try:
-        found = pkcs7.load_der_pkcs7_certificates(der)
+        certificates = pkcs7.load_der_pkcs7_certificates(der)
     except (ValueError, UnsupportedAlgorithm):
-        raise InvalidRequest(f"{what} cannot be read: it is damaged") from None
-    return [_certificate(each.public_bytes(Encoding.DER), f"certificate in the {what}") for each in found]
+        raise InvalidRequest(f"{description} cannot be read: it is damaged") from None
+    return [
+        _certificate(parsed.public_bytes(Encoding.DER), f"certificate in the {description}") for parsed in certificates
+    ]
 
 
-def _certificate(der: bytes, what: str) -> x509.Certificate:
+def _certificate(der: bytes, description: str) -> x509.Certificate:
     """Parse a certificate, except for its extensions: errors in them matter only where they are used."""
     try:
-        found = x509.load_der_x509_certificate(der)
-        found.public_key()
-        negative = found.serial_number < 0
+        parsed = x509.load_der_x509_certificate(der)
+        parsed.public_key()
+        negative = parsed.serial_number < 0
         with suppress(ValueError):
-            len(found.extensions)
+            len(parsed.extensions)
     except DAMAGED:
-        raise InvalidRequest(f"{what} cannot be read: it is damaged, no X.509, or for an unknown kind of key") from None
+        raise InvalidRequest(
+            f"{description} cannot be read: it is damaged, no X.509, or for an unknown kind of key"
+        ) from None
     if negative:
-        raise InvalidRequest(f"{what} cannot be read: its serial number is negative")
+        raise InvalidRequest(f"{description} cannot be read: its serial number is negative")
     try:
-        for name in (found.subject, found.issuer):
+        for name in (parsed.subject, parsed.issuer):
             name.public_bytes()
     except DAMAGED:
         raise InvalidRequest(
-            f"{what} cannot be read: its subject or issuer has text in an unsupported encoding, such as the T61String"
+            f"{description} cannot be read: its subject or issuer has text in an unsupported encoding, such as the "
+            "T61String"
             " of old programs"
         ) from None
-    return found
+    return parsed
 
 
-def _private_key(label: str, der: bytes, what: str) -> PrivateKey:
+def _private_key(label: str, der: bytes, description: str) -> PrivateKey:
+    """Parse a DER private key of a supported type, without the slow RSA consistency check. Raises InvalidRequest."""
     if label == "ENCRYPTED PRIVATE KEY":
-        raise InvalidRequest(f"{what} is encrypted: remove its password first")
+        raise InvalidRequest(f"{description} is encrypted: remove its password first")
     try:
         key = load_private_key(der)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise InvalidRequest(f"{what} cannot be read: PKCS #8, PKCS #1 or SEC 1 is expected") from None
+        raise InvalidRequest(f"{description} cannot be read: PKCS #8, PKCS #1 or SEC 1 is expected") from None
     if not isinstance(key, PrivateKey):
-        raise InvalidRequest(f"{what} is of a kind that is not supported: use RSA, EC, Ed25519 or ML-DSA")
+        raise InvalidRequest(f"{description} is of a kind that is not supported: use RSA, EC, Ed25519 or ML-DSA")
     check_key(key.public_key())
     return key
 

@@ -27,11 +27,12 @@ class Pki(
     IssueRoutes, RoleRoutes, RootRoutes, IntermediateRoutes, IssuerRoutes, KeyRoutes, ImportRoutes, RevocationRoutes,
     CrlRoutes, OcspRoutes, CertRoutes, UrlRoutes, ResigningRoutes, AcmeRoutes, TidyRoutes, CelRoutes,
 ):  # fmt: skip
-    """Issue certificates, and publish which ones are revoked.
+    """Issue X.509 certificates and publish their revocation status.
 
-    A mount has one or several issuers, each with a key that stays in the server, and roles, which define who may get
-    which certificate.
+    A mount has one or more issuers, each with a key that stays in the server, and roles, which define the certificates
+    that clients may request.
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert the type and internal data of a Vault PKI lease during migration. Returns None for other types."""
         return ("certificate", {"serial_number": internal["serial_number"]}) if secret_type == "pki" else None

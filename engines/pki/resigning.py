@@ -53,40 +53,41 @@ class ResigningRoutes(Status):
         """Combine several CRLs of this issuer into one, for example from several clusters."""
         issuer = (await self.authorities(req.storage)).need_issuer(p.issuer_ref)
         key = check_key(issuer.certificate.public_key())
-        found: dict[int, x509.RevokedCertificate] = {}
+        entries: dict[int, x509.RevokedCertificate] = {}
         for number, text in enumerate(p.crls, 1):
-            read = pem.revocation_list(text)
-            if read.issuer != issuer.certificate.subject or not read.is_signature_valid(key):
+            crl = pem.revocation_list(text)
+            if crl.issuer != issuer.certificate.subject or not crl.is_signature_valid(key):
                 raise InvalidRequest(f"CRL {number} was not signed by this issuer")
             try:
-                found |= {entry.serial_number: _copy_entry(entry) for entry in read}
+                entries |= {entry.serial_number: _copy_entry(entry) for entry in crl}
             except DAMAGED:
                 raise InvalidRequest(f"CRL {number} has an entry with a malformed extension") from None
-        return await self._signed_list(req, p, list(found.values()), [])
+        return await self._signed_list(req, p, list(entries.values()), [])
 
     @update("issuer/{issuer_ref}/sign-revocation-list", writes=False)
     async def sign_list_as_it_is(self, req: Request, p: RevocationList) -> dict[str, Any]:
         """Sign a CRL with any content. Allow this only to clients that may revoke every certificate."""
-        revoked = [_revoked(each, number) for number, each in enumerate(p.revoked_certs)]
+        revoked = [_revoked(entry, number) for number, entry in enumerate(p.revoked_certs)]
         return await self._signed_list(req, p, revoked, _extensions(p.extensions, "extensions"))
 
     async def _signed_list(
         self, req: Request, p: CrlRequest, revoked: list[x509.RevokedCertificate], extensions: Extensions
     ) -> dict[str, Any]:
+        """Sign a CRL with these entries and extensions, and return the response data in the requested format."""
         if p.format not in ("pem", "der"):
             raise InvalidRequest('the "format" path parameter must be "pem" or "der"')
         if p.crl_number < 0:
             raise InvalidRequest("crl_number cannot be negative")
         try:
-            lasts = parse_duration(p.next_update)
+            ttl = parse_duration(p.next_update)
         except ValueError as error:
             raise InvalidRequest(f"invalid next_update: {error}") from None
-        if lasts <= 0:
+        if ttl <= 0:
             raise InvalidRequest("next_update must be greater than 0")
         now = self.clock.time()
         authorities = await self.authorities(req.storage)
-        found = List(p.crl_number, now, now + lasts, revoked, p.delta_crl_base_number, extensions=extensions)
-        signed = await self.sign_list(authorities, authorities.need_issuer(p.issuer_ref), found)
+        contents = List(p.crl_number, now, now + ttl, revoked, p.delta_crl_base_number, extensions=extensions)
+        signed = await self.sign_list(authorities, authorities.need_issuer(p.issuer_ref), contents)
         return {"crl": base64.b64encode(signed).decode() if p.format == "der" else crl_builder.pem(signed) + "\n"}
 
 
@@ -97,39 +98,41 @@ def _copy_entry(entry: x509.RevokedCertificate) -> x509.RevokedCertificate:
 
 
 def _revoked(raw: Any, number: int) -> x509.RevokedCertificate:
-    where = f"entry {number} of revoked_certs"
+    label = f"entry {number} of revoked_certs"
     if not isinstance(raw, Mapping):
-        raise InvalidRequest(f"{where} must be an object")
+        raise InvalidRequest(f"{label} must be an object")
     try:
         serial = int(str(raw["serial_number"]).replace(":", "").replace("-", ""), 16)
         time = parse_moment(raw["revocation_time"])
         assert time is not None
     except KeyError as error:
-        raise InvalidRequest(f"{where} misses {error}") from None
+        raise InvalidRequest(f"{label} misses {error}") from None
     except (ValueError, AssertionError, AttributeError):
         raise InvalidRequest(
-            f"{where}: serial_number must be hexadecimal, and revocation_time a time such as 2030-12-31T00:00:00Z"
+            f"{label}: serial_number must be hexadecimal, and revocation_time a time such as 2030-12-31T00:00:00Z"
         ) from None
     if time < der.EARLIEST_UTC_TIME.timestamp():
-        raise InvalidRequest(f"{where}: revocation_time must not be before 1950 (RFC 5280)")
+        raise InvalidRequest(f"{label}: revocation_time must not be before 1950 (RFC 5280)")
     if serial <= 0 or serial.bit_length() > 159:
-        raise InvalidRequest(f"{where}: serial_number must be positive, and at most 20 bytes long")
-    return crl_builder.revoked_certificate(serial, time, _extensions(raw.get("extensions") or [], where))
+        raise InvalidRequest(f"{label}: serial_number must be positive, and at most 20 bytes long")
+    return crl_builder.revoked_certificate(serial, time, _extensions(raw.get("extensions") or [], label))
 
 
-def _extensions(raw: Any, where: str) -> Extensions:
-    found: list[tuple[x509.ExtensionType, bool]] = []
-    for each in raw if isinstance(raw, list) else [raw]:
+def _extensions(raw: Any, label: str) -> Extensions:
+    extensions: list[tuple[x509.ExtensionType, bool]] = []
+    for extension in raw if isinstance(raw, list) else [raw]:
         try:
-            oid, value = str(each["id"]), base64text.decode(each["value"])
+            oid, value = str(extension["id"]), base64text.decode(extension["value"])
         except (KeyError, TypeError, InvalidRequest):
             oid, value = "", b""
         if not is_oid(oid) or oid in ("2.5.29.20", "2.5.29.27", "2.5.29.35"):
             raise InvalidRequest(
-                f"{where}: an extension needs an object identifier as id, and DER in base64 as value. Extensions that"
+                f"{label}: an extension needs an object identifier as id, and DER in base64 as value. Extensions that"
                 " the issuer sets itself cannot be given"
             )
-        found.append((x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), value), bool(each.get("critical"))))
-    if len({each.oid for each, _ in found}) < len(found):
-        raise InvalidRequest(f"{where}: each extension may occur only once (RFC 5280)")
-    return found
+        extensions.append(
+            (x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), value), bool(extension.get("critical")))
+        )
+    if len({extension.oid for extension, _ in extensions}) < len(extensions):
+        raise InvalidRequest(f"{label}: each extension may occur only once (RFC 5280)")
+    return extensions

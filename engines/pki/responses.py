@@ -1,4 +1,4 @@
-"""Encodes certificates and keys for responses, as ``format`` and ``private_key_format`` say."""
+"""Encodes certificates and keys for responses, according to ``format`` and ``private_key_format``."""
 
 from __future__ import annotations
 
@@ -35,22 +35,26 @@ def key(private: PrivateKey, form: str, key_form: str) -> dict[str, str]:
     return {"private_key": text, "private_key_type": kind(private)[0]}
 
 
-def issued(found: Issued, form: str, private: dict[str, str], *, without_roots: bool = False) -> dict[str, Any]:
-    """Return the response data for an issued certificate. ``private``: the fields from ``key``, or empty if the client
-    has the key."""
-    shown = [each.pem if form != "der" else certificate(each.der, form) for each in found.issuers]
-    text = certificate(found.der, form)
+def issued(result: Issued, form: str, private: dict[str, str], *, without_roots: bool = False) -> dict[str, Any]:
+    """Return the response data for an issued certificate.
+
+    ``private`` is the result of ``private_key_data``, or empty if the client generated the key.
+    """
+    encoded_issuers = [issuer.pem if form != "der" else certificate(issuer.der, form) for issuer in result.issuers]
+    text = certificate(result.der, form)
     if form == "pem_bundle":
-        text = "\n".join([*([private["private_key"]] if private else []), text, *shown])
+        text = "\n".join([*([private["private_key"]] if private else []), text, *encoded_issuers])
     chain = [
-        each for each, issuer in zip(shown, found.issuers, strict=True) if not (without_roots and issuer.self_signed)
+        encoded
+        for encoded, issuer in zip(encoded_issuers, result.issuers, strict=True)
+        if not (without_roots and issuer.self_signed)
     ]
     return {
         **({"ca_chain": chain} if chain else {}),
         "certificate": text,
-        "expiration": int(found.lifetime.ends),
-        "issuing_ca": found.issuer.pem if form != "der" else certificate(found.issuer.der, form),
-        "not_before": int(found.lifetime.begins),
-        "serial_number": found.serial,
+        "expiration": int(result.lifetime.ends),
+        "issuing_ca": result.issuer.pem if form != "der" else certificate(result.issuer.der, form),
+        "not_before": int(result.lifetime.begins),
+        "serial_number": result.serial,
         **private,
     }

@@ -62,10 +62,10 @@ class RevocationRoutes(Status):
             issuer = issuer.revoked_at(self.clock.time())
             authorities = authorities.with_issuer(issuer)
             self.save_authorities(req.storage, authorities)
-            above = authorities.parents(issuer)
-            if above and not issuer.self_signed:
+            parents = authorities.parents(issuer)
+            if parents and not issuer.self_signed:
                 await self.revoke_certificate(req.storage, issuer.certificate)
-            warnings += _warnings(issuer, alone=not above, default=issuer.id == authorities.default_issuer)
+            warnings += _warnings(issuer, alone=not parents, default=issuer.id == authorities.default_issuer)
         return Response(data=described(authorities, issuer), warnings=warnings)
 
     async def _meant(self, req: Request, p: Revocation) -> x509.Certificate:
@@ -84,7 +84,7 @@ class RevocationRoutes(Status):
             serial = serial_text(certificate.serial_number)
             stored = await self.stored_certificate(req.storage, serial)
             if stored != certificate and not any(
-                issued(each.certificate, certificate) for each in authorities.issuers.values()
+                issued(ca.certificate, certificate) for ca in authorities.issuers.values()
             ):
                 raise InvalidRequest(
                     "unable to verify signature on presented cert from any present issuer in this mount; certificates"
@@ -102,8 +102,9 @@ class RevocationRoutes(Status):
         return certificate
 
     async def _revoke(self, req: Request, certificate: x509.Certificate) -> Response:
-        ended = certificate.not_valid_after_utc.timestamp() < self.clock.time()
-        if ended and not (await self.crl_settings(req.storage))["allow_expired_cert_revocation"]:
+        """Revoke ``certificate`` and build the response. An expired one is skipped unless the CRL settings allow it."""
+        expired = certificate.not_valid_after_utc.timestamp() < self.clock.time()
+        if expired and not (await self.crl_settings(req.storage))["allow_expired_cert_revocation"]:
             return Response(
                 warnings=[
                     f"certificate with serial {serial_text(certificate.serial_number)} already expired; refusing to add"
@@ -112,13 +113,13 @@ class RevocationRoutes(Status):
             )
         authorities = await self.authorities(req.storage)
         warnings = [
-            f"This is the certificate of issuer {each.id}, which can no longer issue certificates."
-            for each in authorities.issuers.values()
-            if each.certificate == certificate and not each.revoked
+            f"This is the certificate of issuer {issuer.id}, which can no longer issue certificates."
+            for issuer in authorities.issuers.values()
+            if issuer.certificate == certificate and not issuer.revoked
         ]
         authority = known_authority(authorities, certificate, authority_of(certificate))
-        same = [each for each in authorities.issuers.values() if each.authority == authority]
-        if not any(signs_crls(authorities, each) for each in same):
+        ca_issuers = [issuer for issuer in authorities.issuers.values() if issuer.authority == authority]
+        if not any(signs_crls(authorities, issuer) for issuer in ca_issuers):
             warnings.append("No CRL lists this certificate, because its issuer cannot sign any: see its usage and key.")
         time = await self.revoke_certificate(req.storage, certificate)
         data: dict[str, Any] = {
@@ -129,22 +130,22 @@ class RevocationRoutes(Status):
 
 def _warnings(issuer: Issuer, *, alone: bool, default: bool) -> list[str]:
     """Return the warnings for a revoked issuer. ``alone`` means that its parent issuer is not in the mount."""
-    found = []
+    warnings = []
     if issuer.self_signed:
-        found.append(
+        warnings.append(
             "This issuer is a self-signed (potentially root) certificate. This means it may not be considered revoked"
             " if there is not an external, cross-signed variant of this certificate. This issuer's serial number will"
             " not appear on its own CRL."
         )
     if alone:
-        found.append(
+        warnings.append(
             "This issuer lacks another parent issuer within the mount. This means it will not appear on any other CRLs"
             " and may not be considered revoked by clients. Consider adding this issuer to its issuer's CRL as well if"
             " it is not self-signed."
         )
     if default:
-        found.append(
+        warnings.append(
             "This issuer is currently configured as the default issuer for this mount; operations such as certificate"
             " issuance may not work until a new default issuer is selected."
         )
-    return found
+    return warnings

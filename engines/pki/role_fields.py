@@ -147,13 +147,13 @@ FIELDS = tuple(RoleFields.specs)
 ALLOW_ALL = RoleFields(**{
     name: spec.field.to_allow_all for name, spec in RoleFields.specs.items() if spec.field.to_allow_all is not None
 })  # fmt: skip
-"""The role that applies where a client names none: in ``sign-verbatim``, and in directories of ACME."""
+"""The role that applies if the client names none, in ``sign-verbatim`` and in ACME directories."""
 
 
 def complete(fields: dict[str, Any]) -> list[str]:
     """Check the fields of a role and fill in defaults. Returns warnings. Raises InvalidRequest."""
     fields["issuer_ref"] = fields["issuer_ref"] or DEFAULT
-    fields["signature_bits"] = fields["signature_bits"] or 256  # whatever the issuer, which may still change
+    fields["signature_bits"] = fields["signature_bits"] or 256  # Regardless of the issuer, which may change later.
     if fields["max_ttl"] and fields["ttl"] > fields["max_ttl"]:
         raise InvalidRequest('"ttl" value must be less than "max_ttl" value')
     if fields["key_type"] not in SIZELESS:

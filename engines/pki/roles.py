@@ -38,12 +38,12 @@ class RoleRoutes(Store):
 
     @update("roles/{name}")
     async def write_role(self, req: Request, p: Role) -> Response:
-        """Create or replace a role. Fields that are missing get their defaults."""
+        """Create or replace a role. Omitted fields are set to their defaults."""
         return await self._save(req.storage, p.name, {name: getattr(p, name) for name in FIELDS})
 
     @patch("roles/{name}")
     async def patch_role(self, req: Request, p: Role) -> Response:
-        """Change a role. Fields that are missing stay as they are."""
+        """Update a role. Omitted fields keep their values."""
         role = await self.role(req.storage, p.name)
         if role is None:
             raise InvalidRequest("Unable to fetch role entry to patch")

@@ -51,12 +51,12 @@ class SelfIssued(PathIssuer):
 class RootRoutes(Signing):
     @update("root/generate/{exported}", "issuers/generate/root/{exported}")
     async def generate_root(self, req: Request, p: Root) -> Response:
-        """Generate a root, with a self-signed certificate."""
+        """Generate a root CA with a self-signed certificate."""
         return await self._generate(req, p, p.issuer_name)
 
     @update("root/rotate/{exported}")
     async def rotate_root(self, req: Request, p: Root) -> Response:
-        """Generate a root to replace the default issuer later. Its default name is next, if that is free."""
+        """Generate a root CA to replace the default issuer later. Its default name is next, unless that is in use."""
         taken = "next" in (await self.authorities(req.storage)).issuer_names
         response = await self._generate(req, p, p.issuer_name or ("" if taken else "next"))
         if taken and not p.issuer_name:
@@ -94,23 +94,23 @@ class RootRoutes(Signing):
         """Cross-sign the certificate of another root, so that clients that trust this issuer trust that root too."""
         if not p.certificate:
             raise InvalidRequest("certificate could not be PEM-decoded")
-        own = pem.certificate(p.certificate)
-        check_key(own.public_key())
-        candidate = Issuer("", "", own.public_bytes(Encoding.DER))
-        if not pem.is_authority(own):
+        certificate = pem.certificate(p.certificate)
+        check_key(certificate.public_key())
+        candidate = Issuer("", "", certificate.public_bytes(Encoding.DER))
+        if not pem.is_authority(certificate):
             raise InvalidRequest("given certificate is not a CA certificate")
-        if own.issuer != own.subject:
+        if certificate.issuer != certificate.subject:
             raise InvalidRequest("given certificate is not self-issued: its issuer is not its subject")
         authorities = await self.authorities(req.storage)
-        issuer, signing = authorities.signer(p.issuer_ref, self.clock.time())
+        issuer, signing_key = authorities.signer(p.issuer_ref, self.clock.time())
         if p.require_matching_certificate_algorithms and issuer.key_type != candidate.key_type:
             raise InvalidRequest("signing certificate's public key algorithm does not match submitted certificate's")
         path_length(issuer.certificate, -1)
         if issuer.leaf_not_after_behavior == "always_enforce_err":
             within(Lifetime(0.0, candidate.ends), issuer.ends, issuer.leaf_not_after_behavior)
-        private = await self.private_key(signing)
+        private = await self.private_key(signing_key)
         urls = await self.urls(req.storage, issuer.id, issuer.urls)
-        der = await certificate_builder.cross_sign(own, issuer, urls, private, algorithm(private))
+        der = await certificate_builder.cross_sign(certificate, issuer, urls, private, algorithm(private))
         warnings = constraints.check(der, issuer, authorities.parents(issuer))
         expired = candidate.ends <= self.clock.time()
         return Response(
@@ -122,6 +122,7 @@ class RootRoutes(Signing):
         )
 
     async def _generate(self, req: Request, p: Root, issuer_name: str) -> Response:
+        """Create a root issuer and its key, store them, and return the response."""
         responses.check_format(p.format)
         before = await self.authorities(req.storage)
         name = check_name("issuer", issuer_name, before.issuer_names)
@@ -146,19 +147,22 @@ class RootRoutes(Signing):
         return Response(data=data, warnings=warnings)
 
     async def _root(self, req: Request, p: Root, name: str, key: Key, before: Authorities) -> tuple[Issuer, list[str]]:
-        """Create an issuer whose certificate is signed by its own ``key``. Returns it with warnings. ``before``: the
-        issuers so far, some of which may have this key."""
+        """Create an issuer whose certificate is self-signed with ``key``, and return it with warnings.
+
+        ``before`` holds the existing issuers. If some have the same key, their subject encoding and key identifier are
+        reused.
+        """
         subject, names = subject_of(p, before.subjects(key), above=())
-        valid = self.authority_lifetime(p)
+        validity = self.authority_lifetime(p)
         public, private = key.public, await self.private_key(key)
-        most = p.max_path_length if p.max_path_length >= 0 else None
-        extensions = [*authority_extensions(p, most), *names]
+        max_path_length = p.max_path_length if p.max_path_length >= 0 else None
+        extensions = [*authority_extensions(p, max_path_length), *names]
         id_ = new_id()
-        how = algorithm(private, p.signature_bits, pss=p.use_pss)
-        plan = CertificateTemplate(subject, public, valid, extensions, before.identifier(key))
+        signature_algorithm = algorithm(private, p.signature_bits, pss=p.use_pss)
+        template = CertificateTemplate(subject, public, validity, extensions, before.identifier(key))
         urls = await self.urls(req.storage, id_)
         der = await certificate_builder.sign_certificate(
-            plan, certificate_builder.new_serial(), None, urls, private, how
+            template, certificate_builder.new_serial(), None, urls, private, signature_algorithm
         )
-        issuer = Issuer(id_, name, der, key.id, revocation_signature_algorithm=how.name)
-        return issuer, [*valid.warnings, *certificate_builder.warnings_about(plan)]
+        issuer = Issuer(id_, name, der, key.id, revocation_signature_algorithm=signature_algorithm.name)
+        return issuer, [*validity.warnings, *certificate_builder.warnings_about(template)]

@@ -28,12 +28,9 @@ _OF_CURVE = {384: 384, 521: 512}
 
 @dataclass(frozen=True, slots=True)
 class Algorithm:
-    """A signature algorithm.
+    """A signature algorithm, with its name in the API and the type of key that can use it.
 
-    name          its name in the API
-    key_type      type of the keys that can use it
-    hash          None for Ed25519 and ML-DSA, which have no choice of hash
-    rsa_padding   None for other keys than RSA
+    ``hash`` is None for Ed25519 and ML-DSA, which have no choice of hash. ``rsa_padding`` is None except for RSA.
     """
 
     name: str
@@ -73,18 +70,20 @@ def named_algorithm(key: PrivateKey | PublicKey, name: str) -> Algorithm:
     """Return the algorithm ``name``, ignoring case; if it is empty, the default of ``key``. Raises InvalidRequest."""
     if not name:
         return algorithm(key)
-    wanted = name.lower().replace("pureed25519", "ed25519")
-    found = next((each for each in _ALGORITHMS.values() if each.name.lower() == wanted), None)
-    if found is None:
+    normalized = name.lower().replace("pureed25519", "ed25519")
+    match = next((candidate for candidate in _ALGORITHMS.values() if candidate.name.lower() == normalized), None)
+    if match is None:
         raise InvalidRequest(f"Unknown signature algorithm value: valid values are {', '.join(_ALGORITHMS)}")
-    if found.key_type != kind(key)[0]:
-        raise InvalidRequest(f"unable to use issuer with a key of type {kind(key)[0]} to sign with {found.name}")
-    return found if found.key_type != "mldsa" else algorithm(key)
+    if match.key_type != kind(key)[0]:
+        raise InvalidRequest(f"unable to use issuer with a key of type {kind(key)[0]} to sign with {match.name}")
+    return match if match.key_type != "mldsa" else algorithm(key)
 
 
 def algorithm(key: PrivateKey | PublicKey, bits: int = 0, *, pss: bool = False) -> Algorithm:
-    """Return the algorithm of ``key``. ``bits``: hash for RSA; SHA-256 if there is none with so many bits. For EC keys,
-    the curve decides."""
+    """Return the signature algorithm for ``key``.
+
+    For RSA, ``bits`` selects the hash, with SHA-256 as the fallback. For EC keys, the curve determines the hash.
+    """
     type_, size = kind(key)
     if type_ == "ec":
         return _ALGORITHMS[f"ECDSAWithSHA{_OF_CURVE.get(size, 256)}"]

@@ -85,9 +85,11 @@ class Store(Engine):
         raw = await storage.get(ROLES + name)
         return None if raw is None else self._roles(name, raw)
 
-    async def urls(self, storage: ReadView, issuer_id: str, own: Urls | None = None) -> Urls:
-        """Return the URLs for certificates of an issuer, with templates filled in. ``own``: the issuer's own URLs."""
-        urls = own
+    async def urls(self, storage: ReadView, issuer_id: str, issuer_urls: Urls | None = None) -> Urls:
+        """Return the AIA and CRL URLs for an issuer's certificates: ``issuer_urls`` or the mount's, with templates
+        expanded.
+        """
+        urls = issuer_urls
         if urls is None:
             raw = await storage.get(URLS)
             urls = _NO_URLS if raw is None else self._urls("", raw)
@@ -113,7 +115,7 @@ def _filled(urls: Urls, issuer_id: str, cluster: Cluster) -> Urls:
 
 
 def storage_name(serial: str) -> str:
-    """Return a serial number in the form that storage keys use. ``serial`` may lack separators, as OpenSSL shows it."""
+    """Normalize a serial number for storage keys (``1f-02-...``). It may lack separators, as in OpenSSL's output."""
     text = serial.strip().lower().replace(":", "-")
     return text if "-" in text else "-".join(text[start : start + 2] for start in range(0, len(text), 2))
 

@@ -1,4 +1,4 @@
-"""The subject of a certificate. Its parts have the order and the form that they have in Vault."""
+"""Builds certificate subjects, with the same attribute order and encoding as Vault."""
 
 from __future__ import annotations
 
@@ -24,8 +24,7 @@ _MAX_VALUE_LENGTH = 1024  # characters
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """A kind of attribute. ``most``: number of characters that it may have, and ``printable``: whether it is a
-    PrintableString (RFC 5280, appendix A)."""
+    """A subject attribute type, with its maximum length and whether it is a PrintableString (RFC 5280, appendix A)."""
 
     oid: x509.ObjectIdentifier
     most: int
@@ -40,7 +39,7 @@ class _Part:
         return [x509.RelativeDistinguishedName(map(self._attribute, distinct))] if distinct else []
 
     def _attribute(self, value: str) -> x509.NameAttribute[str]:
-        """Return the attribute for ``value``, even if RFC 5280 forbids the value: ``warnings_about`` reports that."""
+        """Return the attribute for ``value``, even if RFC 5280 forbids the value. ``subject_warnings`` reports that."""
         if self.printable and not _PRINTABLE.fullmatch(value):
             return der.nonconforming_attribute(self.oid, value, printable=False)
         try:
@@ -49,7 +48,7 @@ class _Part:
             return der.nonconforming_attribute(self.oid, value, printable=self.printable)
 
     def problem(self, value: str) -> str:
-        """Return what RFC 5280 says against a value; empty if it allows the value."""
+        """Describe how ``value`` violates RFC 5280. Returns an empty string if it does not."""
         if len(value) > self.most:
             return f"has {len(value)} characters, but may have only {self.most}"
         if self.printable and not _PRINTABLE.fullmatch(value):
@@ -85,24 +84,25 @@ def attributes(fields: Mapping[str, Any]) -> Sequence[x509.RelativeDistinguished
 
 def is_asked(name: x509.Name, fields: Mapping[str, Any], names: Names) -> bool:
     """Return whether ``name`` has exactly the parts in ``fields`` and ``names``, in any order and encoding."""
-    asked = {(part.oid, value) for field, part in _FIELDS.items() for value in fields[field] if value}
-    asked |= {(_NAMES[field].oid, getattr(names, field)) for field in ("common_name", "serial_number")}
-    return {(each.oid, each.value) for each in name} == {each for each in asked if each[1]}
+    requested = {(part.oid, value) for field, part in _FIELDS.items() for value in fields[field] if value}
+    requested |= {(_NAMES[field].oid, getattr(names, field)) for field in ("common_name", "serial_number")}
+    return {(attribute.oid, attribute.value) for attribute in name} == {
+        attribute for attribute in requested if attribute[1]
+    }
 
 
 def build(attributes: Sequence[x509.RelativeDistinguishedName], names: Names) -> x509.Name:
     """Build a subject with ``attributes`` and the parts that are in ``names``. Raises InvalidRequest."""
     values = (("common_name", names.common_name), ("serial_number", names.serial_number),
-              *(("user_ids", each) for each in names.user_ids))  # fmt: skip
+              *(("user_ids", user_id) for user_id in names.user_ids))  # fmt: skip
     return x509.Name(
         [*attributes, *(rdn for name, value in values if value for rdn in _NAMES[name].rdns([value], name))]
     )
 
 
 def warnings_about(fields: Mapping[str, Any]) -> list[str]:
-    """Return a warning for each value that RFC 5280 does not allow. ``fields``: values or lists of them, by name, such
-    as country. Others are ignored."""
-    found = []
+    """Return a warning for each subject value in ``fields`` that RFC 5280 does not allow. Other fields are ignored."""
+    messages = []
     for name, values in fields.items():
         part = _PARTS.get(name)
         if not values or part is None:
@@ -112,5 +112,5 @@ def warnings_about(fields: Mapping[str, Any]) -> list[str]:
             if name == "country" and value and len(value) != 2:
                 problem = "must be a two-letter code, such as DE"
             if problem:
-                found.append(f"Some programs refuse these certificates: {name} {value[:64]!r} {problem} (RFC 5280).")
-    return found
+                messages.append(f"Some programs refuse these certificates: {name} {value[:64]!r} {problem} (RFC 5280).")
+    return messages

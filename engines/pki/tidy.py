@@ -34,7 +34,7 @@ SETTINGS = "config/auto-tidy"
 DUE = "tidy"
 """Id under which automatic tidying is scheduled."""
 
-_STEP = 50  # certificates in one transaction
+_STEP = 50  # Certificates per transaction.
 _log = logging.getLogger(__name__)
 _UNUSUAL_BACKOFF = (
     "min_startup_backoff_duration should be at least one second, and not more than max_startup_backoff_duration. Vault "
@@ -99,7 +99,9 @@ _COUNTS = (
 
 @dataclass(slots=True)
 class Run:
-    """A tidy run. ``state``: as clients see it. Times are seconds since the epoch."""
+    """One run of the tidy operation. ``state`` is the value in ``tidy-status``. Times are in seconds since the
+    epoch.
+    """
 
     settings: dict[str, Any]
     started: float
@@ -122,13 +124,13 @@ class TidyRoutes(Status):
     async def tidy(self, req: Request, p: TidyFields) -> Response:
         """Remove expired data of the selected kinds in the background."""
         settings = _checked({name: getattr(p, name) for name in _SHOWN})
-        answer = tidying(self._begin(settings))
-        if answer.status and not any(settings[name] for name in _SWITCHES):
-            answer.warnings = [
+        response = tidying(self._begin(settings))
+        if response.status and not any(settings[name] for name in _SWITCHES):
+            response.warnings = [
                 "Manual tidy requested but no tidy operations were set. Enable at least one tidy operation to be run"
                 f" ({' / '.join(_SWITCHES)})."
             ]
-        return answer
+        return response
 
     @read("tidy-status", writes=True)  # on the active node, where tidying runs
     async def tidy_status(self, req: Request, p: NoParams) -> dict[str, Any]:
@@ -151,9 +153,9 @@ class TidyRoutes(Status):
 
     @update("config/auto-tidy")
     async def write_auto_tidy(self, req: Request, p: AutoTidyFields) -> Response | dict[str, Any]:
-        """Change the settings of automatic tidying. Settings that are missing stay as they are."""
+        """Update the auto-tidy settings. Omitted settings keep their values."""
         settings = await self._auto(req.storage) | {name: getattr(p, name) for name in p.given}
-        shown = _checked(settings)
+        effective = _checked(settings)
         if settings["enabled"] and not any(settings[name] for name in _SWITCHES):
             raise InvalidRequest(
                 "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run"
@@ -165,12 +167,12 @@ class TidyRoutes(Status):
                 " Enable `maintain_stored_certificate_counts` to enable `publish_stored_certificate_count_metrics`."
             )
         self.schedule_tidying(req.storage, settings, (await self.settings(req.storage, SETTINGS)).get("next", 0.0))
-        if not 1 <= shown["min_startup_backoff_duration"] <= shown["max_startup_backoff_duration"]:
-            return with_warning(shown, _UNUSUAL_BACKOFF)
-        return shown
+        if not 1 <= effective["min_startup_backoff_duration"] <= effective["max_startup_backoff_duration"]:
+            return with_warning(effective, _UNUSUAL_BACKOFF)
+        return effective
 
     async def usage(self, storage: ReadView) -> Iterable[Value]:
-        """Return the numbers of stored certificates for the metrics, if the settings ask for them."""
+        """Return the counts of stored and revoked certificates as metrics, if the auto-tidy settings enable that."""
         if not (await self._auto(storage))["publish_stored_certificate_count_metrics"]:
             return ()
         name = f"secrets.pki.{self.context.uuid}.total_"
@@ -180,15 +182,18 @@ class TidyRoutes(Status):
         )
 
     async def due(self, storage: View, id: str) -> None:
-        """Start automatic tidying, and schedule the next run."""
+        """Start a scheduled auto-tidy and schedule the next one.
+
+        A run that became due before the mount was loaded is first delayed by a random startup backoff.
+        """
         stored = await self.settings(storage, SETTINGS)
         if id != DUE or not stored.get("enabled") or self.clock.time() < stored["next"]:
             await super().due(storage, id)
             return
         settings = _checked(await self._auto(storage))
         if stored["next"] < self._ready:
-            between = settings["min_startup_backoff_duration"], settings["max_startup_backoff_duration"]
-            wait = SystemRandom().uniform(*between)
+            backoff_range = settings["min_startup_backoff_duration"], settings["max_startup_backoff_duration"]
+            wait = SystemRandom().uniform(*backoff_range)
             if (when := self._ready + wait) > self.clock.time():
                 self._schedule(storage, stored, when)
                 return
@@ -200,23 +205,26 @@ class TidyRoutes(Status):
         await super().cleanup()
 
     async def tidy_acme(self, run: Run) -> None:
-        """Remove unused ACME data, and count it in ``run``. ``acme.upkeep`` implements this."""
+        """Remove unused ACME data, and count it in ``run``. Overridden in ``acme.cleanup``."""
 
     async def _auto(self, storage: ReadView) -> dict[str, Any]:
         stored = await self.settings(storage, SETTINGS)
         defaults = AutoTidyFields()
         return {name: stored.get(name, getattr(defaults, name)) for name in AutoTidyFields.specs}
 
-    def schedule_tidying(self, storage: View, settings: dict[str, Any], known: float) -> None:
-        """Store the settings, and schedule the next run. ``known``: time of the run scheduled so far; 0: none."""
+    def schedule_tidying(self, storage: View, settings: dict[str, Any], previous_time: float) -> None:
+        """Store the auto-tidy settings and schedule the next run, cancelling the one at ``previous_time`` (0 for
+        none).
+        """
         system = self.context.system
         assert system is not None
-        if known:
-            system.unschedule(storage, known, DUE)
+        if previous_time:
+            system.unschedule(storage, previous_time, DUE)
         when = self.clock.time() + max(settings["interval_duration"], 60) if settings["enabled"] else 0.0
         self._schedule(storage, settings, when)
 
     def _schedule(self, storage: View, settings: dict[str, Any], when: float) -> None:
+        """Store the settings and schedule the next auto-tidy at ``when``, unless that is 0."""
         if when:
             assert self.context.system is not None
             self.context.system.schedule(storage, when, DUE)
@@ -231,6 +239,7 @@ class TidyRoutes(Status):
         return True
 
     async def _tidy(self, run: Run, *, auto: bool) -> None:
+        """Perform the tidy operations enabled in ``run.settings``, and record the outcome in ``run``."""
         settings = run.settings
         try:
             if settings["tidy_cert_store"] or settings["tidy_invalid_certs"]:
@@ -253,7 +262,7 @@ class TidyRoutes(Status):
         _log.info("tidied %s: %s", self.context.mount_point, {name: n for name, n in run.counts.items() if n})
 
     async def _pages(self, run: Run, prefix: str, tidy: Any) -> None:
-        """Call ``tidy`` for every entry below ``prefix``, ``_STEP`` per transaction, with the configured pauses."""
+        """Call ``tidy`` for every entry below ``prefix``, one batch per transaction, with the configured pauses."""
         after, seen, pause = "", 0, parse_duration(run.settings["pause_duration"])
 
         async def step(storage: View) -> tuple[str, int, int]:
@@ -263,20 +272,20 @@ class TidyRoutes(Status):
                 removed += await tidy(storage, run, name)
             return (names[-1] if len(names) == _STEP else ""), len(names), removed
 
-        count = "revoked_cert_deleted_count" if prefix == REVOKED else "cert_store_deleted_count"
+        counter_name = "revoked_cert_deleted_count" if prefix == REVOKED else "cert_store_deleted_count"
         while True:
-            after, found, removed = await self.transact(step)
-            run.counts[count] += removed
+            after, checked, removed = await self.transact(step)
+            run.counts[counter_name] += removed
             if not after:
                 return
-            paused, seen = seen // run.settings["page_size"], seen + found
+            previous_page, seen = seen // run.settings["page_size"], seen + checked
             run.message = f"Tidying {prefix}: {seen} entries checked"
-            await asyncio.sleep(pause if seen // run.settings["page_size"] > paused else 0)
+            await asyncio.sleep(pause if seen // run.settings["page_size"] > previous_page else 0)
 
     async def _tidy_certificate(self, storage: View, run: Run, name: str) -> bool:
         """Remove an expired or unreadable certificate, unless it was revoked; return whether it was removed."""
-        ended = await self._ended(storage, name, run.settings["safety_buffer"])
-        remove = run.settings["tidy_invalid_certs"] if ended is None else ended and run.settings["tidy_cert_store"]
+        expired = await self._ended(storage, name, run.settings["safety_buffer"])
+        remove = run.settings["tidy_invalid_certs"] if expired is None else expired and run.settings["tidy_cert_store"]
         if not remove or await storage.get(REVOKED + name) is not None:
             return False
         storage.delete(CERTIFICATES + name)
@@ -297,16 +306,17 @@ class TidyRoutes(Status):
         """Return whether a certificate expired more than ``buffer`` seconds ago; None if it cannot be read."""
         raw = await storage.get(CERTIFICATES + name)
         try:
-            ends = x509.load_der_x509_certificate(raw or b"").not_valid_after_utc.timestamp()
+            expiry = x509.load_der_x509_certificate(raw or b"").not_valid_after_utc.timestamp()
         except ValueError:
             return None
-        return ends + buffer < self.clock.time()
+        return expiry + buffer < self.clock.time()
 
     async def _tidy_issuers(self, storage: View, run: Run) -> None:
+        """Remove issuers that expired more than ``issuer_safety_buffer`` ago, except the default issuer."""
         authorities = before = await self.authorities(storage)
-        latest = self.clock.time() - run.settings["issuer_safety_buffer"]
+        cutoff = self.clock.time() - run.settings["issuer_safety_buffer"]
         for issuer in list(authorities.issuers.values()):
-            if issuer.ends < latest and issuer.id != authorities.default_issuer:
+            if issuer.ends < cutoff and issuer.id != authorities.default_issuer:
                 authorities = authorities.without_issuer(issuer)
                 _log.warning("removed the issuer %s of %s, which has ended:\n%s", issuer.id, self.context.mount_point,
                              issuer.pem)  # fmt: skip
@@ -314,23 +324,24 @@ class TidyRoutes(Status):
             self.save_authorities(storage, authorities)
 
     async def _described(self, storage: ReadView) -> dict[str, Any]:
+        """Return the response data of ``tidy-status``."""
         run, auto = self._run, await self._auto(storage)
-        shown: dict[str, Any] = dict.fromkeys(
+        status: dict[str, Any] = dict.fromkeys(
             (*_SHOWN, *_COUNTS, "current_cert_store_count", "current_revoked_cert_count", "error", "message",
              "time_finished", "time_started")
         )  # fmt: skip
-        shown |= {"state": "Inactive", "internal_backend_uuid": self.context.uuid}
+        status |= {"state": "Inactive", "internal_backend_uuid": self.context.uuid}
         if run is not None:
-            shown |= {name: run.settings[name] for name in _SHOWN} | run.counts
-            shown |= {
+            status |= {name: run.settings[name] for name in _SHOWN} | run.counts
+            status |= {
                 "state": run.state, "message": run.message, "error": run.error, "time_started": rfc3339(run.started),
                 "time_finished": rfc3339(run.finished) if run.finished else None,
             }  # fmt: skip
-        shown["last_auto_tidy_finished"] = rfc3339(self._last_auto) if self._last_auto else None
+        status["last_auto_tidy_finished"] = rfc3339(self._last_auto) if self._last_auto else None
         if auto["maintain_stored_certificate_counts"]:
-            shown["current_cert_store_count"] = await _count(storage, CERTIFICATES)
-            shown["current_revoked_cert_count"] = await _count(storage, REVOKED)
-        return shown
+            status["current_cert_store_count"] = await _count(storage, CERTIFICATES)
+            status["current_revoked_cert_count"] = await _count(storage, REVOKED)
+        return status
 
 
 async def _count(storage: ReadView, prefix: str) -> int:

@@ -38,7 +38,7 @@ class UrlRoutes(Store):
 
     @update("config/urls")
     async def write_urls(self, req: Request, p: UrlFields) -> Response:
-        """Set the URLs that certificates contain. Settings that are missing stay as they are."""
+        """Set the AIA, CRL and OCSP URLs in issued certificates. Omitted settings keep their values."""
         urls = Urls.load(await self.settings(req.storage, URLS))
         changes = {name: getattr(p, name) for name in p.given}
         templates = changes.pop("enable_templating", urls.templates)
@@ -61,7 +61,7 @@ class UrlRoutes(Store):
 
     @update("config/cluster")
     async def write_cluster(self, req: Request, p: ClusterFields) -> Response:
-        """Set the URLs of the mount for clients. Settings that are missing stay as they are."""
+        """Set the URLs at which clients reach this mount. Omitted settings keep their values."""
         settings = _cluster(await self.settings(req.storage, CLUSTER))
         for name in p.given:
             url = getattr(p, name)
@@ -80,8 +80,8 @@ def _cluster(stored: dict[str, str]) -> dict[str, str]:
 
 
 def _shown(urls: Urls) -> dict[str, Any]:
-    shown = urls.dump()
-    return {"enable_templating": shown.pop("templates"), **shown}
+    data = urls.dump()
+    return {"enable_templating": data.pop("templates"), **data}
 
 
 def is_url(text: str) -> bool:
@@ -97,8 +97,8 @@ def is_url(text: str) -> bool:
 
 def check_urls(urls: Urls) -> None:
     """Raise InvalidRequest for a URL that is invalid once templates are filled in."""
-    known = {"issuer_id": "x", "cluster_path": "http://x", "cluster_aia_path": "http://x"}
-    for name, value in urls.filled(known).dump().items():
+    placeholders = {"issuer_id": "x", "cluster_path": "http://x", "cluster_aia_path": "http://x"}
+    for name, value in urls.filled(placeholders).dump().items():
         for url in value if isinstance(value, tuple) else ():
             if not is_url(url):
                 raise InvalidRequest(

@@ -51,9 +51,9 @@ def extension_list(extensions: Extensions) -> list[x509.Extension[x509.Extension
 
 @lru_cache(256)
 def key_usage(names: tuple[str, ...], *, authority: bool = False) -> x509.KeyUsage | None:
-    """Return the extension keyUsage; None if it would be empty. ``authority``: the key signs certificates and CRLs."""
-    wanted = {KEY_USAGES.get(_plain(name, "keyusage")) for name in names}
-    bits = {bit: bit in wanted for bit in KEY_USAGES.values()}
+    """Build the keyUsage extension, or return None if it would be empty. ``authority`` adds CertSign and CRLSign."""
+    requested = {KEY_USAGES.get(_plain(name, "keyusage")) for name in names}
+    bits = {bit: bit in requested for bit in KEY_USAGES.values()}
     if authority:
         bits |= {"key_cert_sign": True, "crl_sign": True}
     if not bits["key_agreement"]:
@@ -61,17 +61,17 @@ def key_usage(names: tuple[str, ...], *, authority: bool = False) -> x509.KeyUsa
     return x509.KeyUsage(**bits) if any(bits.values()) else None
 
 
-def usage_names(found: x509.KeyUsage) -> list[str]:
+def usage_names(extension: x509.KeyUsage) -> list[str]:
     """Return the names of the usages in an extension, as ``key_usage`` takes them."""
-    limits = () if found.key_agreement else ("encipher_only", "decipher_only")  # have no value then
-    return [name for name, bit in KEY_USAGES.items() if bit not in limits and getattr(found, bit)]
+    undefined = () if extension.key_agreement else ("encipher_only", "decipher_only")  # Undefined without keyAgreement.
+    return [name for name, bit in KEY_USAGES.items() if bit not in undefined and getattr(extension, bit)]
 
 
 @lru_cache(256)
 def extended(names: tuple[str, ...], oids: tuple[str, ...] = ()) -> tuple[x509.ObjectIdentifier, ...]:
     """Return the object identifiers of the extended key usages ``names`` and ``oids``. Raises InvalidRequest."""
-    found = [oid for name in names if (oid := EXTENDED.get(_plain(name, "extkeyusage")))]
-    if (unknown := next(filter(None, names), "")) and not found and not oids:
+    result = [oid for name in names if (oid := EXTENDED.get(_plain(name, "extkeyusage")))]
+    if (unknown := next(filter(None, names), "")) and not result and not oids:
         raise InvalidRequest(
             f"unknown ext_key_usage {unknown[:64]!r}: without any other usage, certificates would be valid for"
             f" everything. Use {', '.join(EXTENDED)}, or ext_key_usage_oids"
@@ -79,34 +79,34 @@ def extended(names: tuple[str, ...], oids: tuple[str, ...] = ()) -> tuple[x509.O
     for text in oids:
         if not is_oid(text):
             raise InvalidRequest(f'"{text[:64]}" could not be parsed as a valid oid for an extended key usage')
-        found.append(x509.ObjectIdentifier(text))
-    return tuple(dict.fromkeys(found))
+        result.append(x509.ObjectIdentifier(text))
+    return tuple(dict.fromkeys(result))
 
 
 def warnings_about(fields: Mapping[str, Any]) -> list[str]:
     """Return a warning for each unknown name in the fields ``key_usage`` and ``ext_key_usage``."""
     return [
-        f"{field} {name[:64]!r} is unknown and has no effect: use {', '.join(known)}"
-        for field, known in (("key_usage", KEY_USAGES), ("ext_key_usage", EXTENDED))
+        f"{field} {name[:64]!r} is unknown and has no effect: use {', '.join(supported)}"
+        for field, supported in (("key_usage", KEY_USAGES), ("ext_key_usage", EXTENDED))
         for name in fields.get(field, ())
-        if name.strip() and _plain(name, field.replace("_", "")) not in known
+        if name.strip() and _plain(name, field.replace("_", "")) not in supported
     ]
 
 
 def _plain(name: str, prefix: str) -> str:
-    """Return ``ServerAuth`` for ``ExtKeyUsageServerAuth`` or ``server auth``, in lower case."""
+    """Normalize a usage name: both ``ExtKeyUsageServerAuth`` and ``server auth`` become ``serverauth``."""
     return re.sub(r"[\s_-]", "", name.lower()).removeprefix(prefix)
 
 
 def read_policies(raw: Any) -> list[str]:
-    """Return ``policy_identifiers`` as stored: object identifiers, or JSON texts with ``oid``, ``cps`` and ``notice``.
+    """Parse ``policy_identifiers`` to its stored form: OIDs, or JSON strings with ``oid``, ``cps`` and ``notice``.
 
-    ``raw``: a list of policies, JSON text, or comma-separated text. Raises ValueError.
+    ``raw`` is a list of policies, a JSON string or a comma-separated string. Raises ValueError if a policy is invalid.
     """
     if isinstance(raw, str):
-        raw = orjson.loads(raw) if raw.lstrip().startswith(("[", "{")) else [one.strip() for one in raw.split(",")]
+        raw = orjson.loads(raw) if raw.lstrip().startswith(("[", "{")) else [part.strip() for part in raw.split(",")]
     items = raw if isinstance(raw, list) else [raw]
-    texts = [orjson.dumps(each).decode() if isinstance(each, dict) else str(each) for each in items if each]
+    texts = [orjson.dumps(item).decode() if isinstance(item, dict) else str(item) for item in items if item]
     for text in texts:
         _policy(text)
     return texts
@@ -114,8 +114,8 @@ def read_policies(raw: Any) -> list[str]:
 
 def policies(texts: Iterable[str]) -> x509.CertificatePolicies | None:
     """Return the extension certificatePolicies; None if there are no policies."""
-    found = [_policy(text) for text in texts]
-    return x509.CertificatePolicies(found) if found else None
+    parsed = [_policy(text) for text in texts]
+    return x509.CertificatePolicies(parsed) if parsed else None
 
 
 def _policy(text: str) -> x509.PolicyInformation:
@@ -127,7 +127,7 @@ def _policy(text: str) -> x509.PolicyInformation:
         raise ValueError(f"policy identifier {text[:128]!r} is neither an object identifier nor JSON with one as oid")
     if not str(cps).isascii():
         raise ValueError(f"the cps of the policy {oid} must be a URL in ASCII")
-    about: list[str | x509.UserNotice] = [str(cps)] if cps else []
+    qualifiers: list[str | x509.UserNotice] = [str(cps)] if cps else []
     if notice:
-        about.append(x509.UserNotice(None, str(notice)))
-    return x509.PolicyInformation(x509.ObjectIdentifier(oid), about or None)
+        qualifiers.append(x509.UserNotice(None, str(notice)))
+    return x509.PolicyInformation(x509.ObjectIdentifier(oid), qualifiers or None)

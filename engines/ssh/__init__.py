@@ -1,8 +1,8 @@
-"""The ssh secrets engine: signed SSH certificates, and one-time passwords for machines.
+"""The ssh secrets engine: signed SSH certificates and one-time passwords (OTPs).
 
-``keys`` reads and generates keys, and ``certificates`` encodes certificates. ``issuers`` has the keys that sign, and
-``ca`` their routes. ``roles`` says who may get what, ``signing`` issues certificates, and ``passwords`` one-time
-passwords. ``store`` loads and saves data; ``ssh`` combines the routes into the engine.
+``keys`` parses and generates keys, and ``certificates`` encodes certificates. ``issuers`` holds the CA keys, and ``ca``
+has their routes. ``roles`` defines what clients may request, ``signing`` issues certificates, and ``passwords`` issues
+OTPs. ``store`` loads and saves data, and ``ssh`` combines the routes into the engine.
 """
 
 from .ssh import Ssh

@@ -1,4 +1,4 @@
-"""Takes over the issuers, roles and one-time passwords of Vault and OpenBao."""
+"""Migrates the SSH issuers, roles and one-time passwords of Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ _KNOWN = {*RoleFields.specs, "allowed_user_key_types_lengths", "name", "role_ver
 
 
 async def adopt(engine: Ssh, old: OldMount, new: NewMount) -> None:
+    """Migrate the Vault or OpenBao SSH mount ``old`` to ``new``, and report entries that cannot be converted."""
     issuers = await _issuers(old, new)
 
     async def save(storage: View) -> None:
@@ -30,48 +31,51 @@ async def adopt(engine: Ssh, old: OldMount, new: NewMount) -> None:
 
     if issuers.all:
         await new.run(save)
-    for place in old.keys("roles/"):
-        with reported(new, place):
-            stored = old.json(place)
-            report_unknown(new, place, stored, _KNOWN)
-            await new.put(ROLES + place.removeprefix("roles/"), orjson.dumps(_role(stored)))
-    if anywhere := old.json("config/zeroaddress"):
-        await new.put(ZERO_ADDRESS, orjson.dumps(anywhere["roles"]))
+    for storage_key in old.keys("roles/"):
+        with reported(new, storage_key):
+            stored = old.json(storage_key)
+            report_unknown(new, storage_key, stored, _KNOWN)
+            await new.put(ROLES + storage_key.removeprefix("roles/"), orjson.dumps(_role(stored)))
+    if zero_address := old.json("config/zeroaddress"):
+        await new.put(ZERO_ADDRESS, orjson.dumps(zero_address["roles"]))
     salt = old.get("salt")
-    for place in old.keys(PASSWORDS):
-        if (password := old.get(place)) is not None:
-            await new.put(place, password)
+    for storage_key in old.keys(PASSWORDS):
+        if (password := old.get(storage_key)) is not None:
+            await new.put(storage_key, password)
     if salt:
         await new.put(OLD_SALT, salt)
     await new.run(engine.setup)
 
 
 async def _issuers(old: OldMount, new: NewMount) -> Issuers:
-    """OpenBao has several issuers, and Vault one. Old versions have its keys as texts."""
-    found: dict[str, Issuer] = {}
+    """Read the CA keys of the old mount.
+
+    OpenBao has several issuers and Vault has one, whose keys old versions store as plain text instead of JSON.
+    """
+    issuers: dict[str, Issuer] = {}
     for id_ in old.names("config/issuer/"):
         with reported(new, f"issuer/{id_}"):
             stored = old.json(f"config/issuer/{id_}")
             key = await run_in_thread(parse_private, stored["private_key"])
-            found[id_] = Issuer(id_, stored["name"], stored["public_key"], key)
-    if found:
+            issuers[id_] = Issuer(id_, stored["name"], stored["public_key"], key)
+    if issuers:
         default = (old.json("config/issuers") or {}).get("default") or ""
-        return Issuers(found, default if default in found else "")
+        return Issuers(issuers, default if default in issuers else "")
     with reported(new, "config/ca"):
         private, public = (
-            (old.json(f"config/ca_{name}_key") or {}).get("key") or (old.get(older) or b"").decode()
-            for name, older in (("private", "config/ca_bundle"), ("public", "public_key"))
+            (old.json(f"config/ca_{name}_key") or {}).get("key") or (old.get(legacy_path) or b"").decode()
+            for name, legacy_path in (("private", "config/ca_bundle"), ("public", "public_key"))
         )
         if private:
-            only = Issuer(str(uuid.uuid4()), "", public, await run_in_thread(parse_private, private))
-            return Issuers({only.id: only}, only.id)
+            issuer = Issuer(str(uuid.uuid4()), "", public, await run_in_thread(parse_private, private))
+            return Issuers({issuer.id: issuer}, issuer.id)
     return Issuers()
 
 
 def _role(stored: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields of a role. Raises InvalidRequest."""
-    given = {name: stored[name] for name in RoleFields.specs if stored.get(name) not in (None, "")}
-    given["not_before_duration"] = seconds(stored.get("not_before_duration"))
+    """Convert a stored Vault role to role fields. Raises InvalidRequest if it is invalid."""
+    values = {name: stored[name] for name in RoleFields.specs if stored.get(name) not in (None, "")}
+    values["not_before_duration"] = seconds(stored.get("not_before_duration"))
     if sizes := stored.get("allowed_user_key_types_lengths"):
-        given["allowed_user_key_lengths"] = sizes
-    return checked(RoleFields.load(given, {})[0])
+        values["allowed_user_key_lengths"] = sizes
+    return checked(RoleFields.load(values, {})[0])

@@ -1,4 +1,4 @@
-"""``config/ca`` and ``issuers``: the keys that sign certificates."""
+"""``config/ca`` and ``issuers``: the CA keys that sign SSH certificates."""
 
 from __future__ import annotations
 
@@ -61,10 +61,10 @@ class CaRoutes(Store):
 
     @update("config/ca")
     async def write_ca(self, req: Request, p: KeyParams) -> Response:
-        """Generate or import the key that signs certificates, as the default issuer.
+        """Generate or import the CA key that signs certificates, as the default issuer.
 
-        If there is a default issuer, only its own key is accepted again. Hosts that trust it would refuse the
-        certificates of another one. Add further keys with issuers/import, and choose the default with config/issuers.
+        If a default issuer exists, only its own key is accepted, because hosts that trust it would reject certificates
+        from another key. Add more keys with issuers/import, and choose the default with config/issuers.
         """
         issuers = await self.issuers(req.storage)
         if issuers.default and not (p.private_key and _blob(await _new(p)) == _blob(issuers.find(DEFAULT))):
@@ -76,7 +76,7 @@ class CaRoutes(Store):
         """Delete all issuers with their keys."""
         count = len((await self.issuers(req.storage)).all)
         req.storage.delete(ISSUERS)
-        if count <= 1:  # what users of Vault expect, which has only one
+        if count <= 1:  # No warning, as in Vault, which has only one issuer.
             return None
         return Response(warnings=[f"Deleted {count} issuers, including default issuer if configured."])
 
@@ -160,12 +160,15 @@ class CaRoutes(Store):
         ])  # fmt: skip
 
     async def _add(self, req: Request, p: KeyParams, *, make_default: bool) -> Response:
+        """Generate or import a CA key and store it as an issuer. An existing issuer with the same public key is
+        reused.
+        """
         issuers = await self.issuers(req.storage)
         issuer = await _new(p)
-        known = next((each for each in issuers.all.values() if _blob(each) == _blob(issuer)), None)
+        duplicate = next((other for other in issuers.all.values() if _blob(other) == _blob(issuer)), None)
         warnings = []
-        if known:
-            issuer = known
+        if duplicate:
+            issuer = duplicate
             warnings = ["An issuer with the provided public key already exists, returning the existing issuer"]
         else:
             _check_name(issuers, p.issuer_name)
@@ -175,15 +178,15 @@ class CaRoutes(Store):
 
 
 async def _new(p: KeyParams) -> Issuer:
-    """Raises InvalidRequest."""
+    """Create an issuer from the key in the request, or from a newly generated one. Raises InvalidRequest."""
     if p.private_key:
         key = await run_in_thread(parse_private, p.private_key)
         public = cleaned(p.public_key).lstrip() or public_text(key)
         try:
-            fits = PublicKey.parse(public).blob == PublicKey.parse(public_text(key)).blob
+            matches = PublicKey.parse(public).blob == PublicKey.parse(public_text(key)).blob
         except ValueError as error:
             raise InvalidRequest(f"could not parse public_key provided value: {error}") from None
-        if not fits:
+        if not matches:
             raise InvalidRequest("the public_key does not belong to the private_key")
     elif p.public_key:
         raise InvalidRequest(
@@ -199,17 +202,17 @@ async def _new(p: KeyParams) -> Issuer:
 
 
 def _blob(issuer: Issuer) -> bytes:
-    """The public key without its comment."""
+    """Return the issuer's public key in SSH wire format, without its comment."""
     return PublicKey.parse(issuer.public_key).blob
 
 
 def _check_name(issuers: Issuers, name: str) -> None:
-    """Raises InvalidRequest."""
+    """Raise InvalidRequest if ``name`` is reserved, malformed or already in use."""
     if name == DEFAULT:
         raise InvalidRequest("reserved keyword 'default' can not be used as issuer name")
     if name and not compile_template("{name}", folder=False).fullmatch(name):
         raise InvalidRequest("issuer name contained invalid characters")
-    if name and any(name in (each.name, each.id) for each in issuers.all.values()):
+    if name and any(name in (issuer.name, issuer.id) for issuer in issuers.all.values()):
         raise InvalidRequest("issuer name already in use")
 
 

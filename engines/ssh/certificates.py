@@ -1,7 +1,7 @@
 """Encodes and signs SSH certificates, as OpenSSH defines them in PROTOCOL.certkeys.
 
-``SSHCertificateBuilder`` of ``cryptography`` has one signature algorithm for RSA, and would sign a key on a security
-key (``sk-ssh-ed25519@openssh.com``) as an ordinary one, for which there is no private key.
+``cryptography``'s ``SSHCertificateBuilder`` is not used. It supports only one RSA signature algorithm, and would
+certify a FIDO security key (``sk-ssh-ed25519@openssh.com``) as an ordinary key, for which no private key exists.
 """
 
 from __future__ import annotations
@@ -27,8 +27,10 @@ RSA_ALGORITHMS: dict[str, hashes.HashAlgorithm] = {
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """What a certificate says. Without principals, it is valid for all users or hosts. Times are in seconds since the
-    epoch."""
+    """The contents of an SSH certificate. Times are in seconds since the epoch.
+
+    A certificate without principals is valid for all users or hosts.
+    """
 
     key: PublicKey
     serial: int
@@ -64,17 +66,19 @@ class Certificate:
 
 
 def _string(value: str | bytes) -> bytes:
+    """Encode a length-prefixed SSH ``string`` (RFC 4251, section 5)."""
     data = value.encode() if isinstance(value, str) else value
     return len(data).to_bytes(4, "big") + data
 
 
 def _options(options: Iterable[tuple[str, str]]) -> bytes:
-    """The options in the order of their names, as OpenSSH requires. A value is a string within a string."""
+    """Encode critical options or extensions, sorted by name as OpenSSH requires. Each value is a nested string."""
     ordered = sorted((name.encode(), value) for name, value in options)
     return _string(b"".join(_string(name) + _string(_string(value) if value else b"") for name, value in ordered))
 
 
 def _signature(key: PrivateKey, key_type: str, rsa_algorithm: str, content: bytes) -> bytes:
+    """Sign ``content`` and return the signature in SSH wire format."""
     if isinstance(key, rsa.RSAPrivateKey):
         signature = key.sign(content, padding.PKCS1v15(), RSA_ALGORITHMS[rsa_algorithm])
         return _string(rsa_algorithm) + _string(signature)
@@ -86,5 +90,5 @@ def _signature(key: PrivateKey, key_type: str, rsa_algorithm: str, content: byte
 
 
 def _number(value: int) -> bytes:
-    """A positive number with a leading zero bit (RFC 4251, section 5)."""
+    """Encode a positive integer as an SSH ``mpint``, with a leading zero bit (RFC 4251, section 5)."""
     return _string(value.to_bytes(value.bit_length() // 8 + 1, "big"))

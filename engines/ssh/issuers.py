@@ -20,7 +20,7 @@ DEFAULT = "default"
 
 @dataclass(frozen=True, slots=True)
 class Issuer:
-    """``public_key`` is the line that servers and clients trust."""
+    """An SSH CA key. ``public_key`` is the OpenSSH public key line that servers and clients trust."""
 
     id: str
     name: str
@@ -33,7 +33,7 @@ class Issuer:
 
 @dataclass(frozen=True, slots=True)
 class Issuers:
-    """All issuers by id, and the id of the default; empty if there is none."""
+    """All issuers of a mount by ID. ``default`` is the ID of the default issuer, or empty if there is none."""
 
     all: Mapping[str, Issuer] = field(default_factory=dict)
     default: str = ""
@@ -50,20 +50,21 @@ class Issuers:
         raise InvalidRequest(f"unable to find issuer for reference: {reference}")
 
     def with_issuer(self, issuer: Issuer) -> Issuers:
-        """Add or replace an issuer."""
+        """Return a copy with ``issuer`` added or replaced."""
         return replace(self, all={**self.all, issuer.id: issuer})
 
     def without(self, issuer: Issuer) -> Issuers:
-        left = {id_: each for id_, each in self.all.items() if id_ != issuer.id}
-        return Issuers(left, self.default if self.default in left else "")
+        """Return a copy without ``issuer``. If it was the default, the copy has no default."""
+        remaining = {id_: other for id_, other in self.all.items() if id_ != issuer.id}
+        return Issuers(remaining, self.default if self.default in remaining else "")
 
     def encode(self) -> bytes:
-        return orjson.dumps({"default": self.default, "issuers": [_encoded(each) for each in self.all.values()]})
+        return orjson.dumps({"default": self.default, "issuers": [_encoded(issuer) for issuer in self.all.values()]})
 
     @classmethod
     def decode(cls, raw: bytes) -> Issuers:
         values = orjson.loads(raw)
-        return cls({each["id"]: _decoded(each) for each in values["issuers"]}, values["default"])
+        return cls({stored["id"]: _decoded(stored) for stored in values["issuers"]}, values["default"])
 
 
 def _encoded(issuer: Issuer) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""SSH keys: how they are read, generated and written (RFC 4253, section 6.6)."""
+"""Parses, generates and encodes SSH keys (RFC 4253, section 6.6)."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ NAMES = {
 
 @dataclass(frozen=True, slots=True)
 class PublicKey:
-    """``blob`` is the key as SSH encodes it, ``bits`` its size."""
+    """An SSH public key. ``blob`` is its wire encoding, and ``bits`` is its size."""
 
     type: str
     blob: bytes
@@ -48,7 +48,7 @@ class PublicKey:
 
     @classmethod
     def parse(cls, text: str) -> PublicKey:
-        """Read a line such as ``ssh-ed25519 AAAA... comment``, or the long part of it alone. Raises ValueError."""
+        """Parse a line such as ``ssh-ed25519 AAAA... comment``, or only its base64 part. Raises ValueError."""
         if len(text) > _LONGEST:
             raise ValueError(f"it has more than {_LONGEST} characters")
         words = cleaned(text).split()
@@ -60,7 +60,7 @@ class PublicKey:
             raise ValueError(f"use the content of a .pub file, with a key of type {', '.join(NAMES)}")
         try:
             key = load_ssh_public_key(f"{type_} {rest}".encode())
-        except (UnsupportedAlgorithm, NotImplementedError) as error:  # the latter for a compressed point
+        except (UnsupportedAlgorithm, NotImplementedError) as error:  # The latter is raised for a compressed point.
             raise ValueError(str(error)) from None
         bits = 256 if isinstance(key, ed25519.Ed25519PublicKey) else key.key_size
         if type_ == "ssh-rsa" and not _RSA_BITS[0] <= bits <= 16384:
@@ -69,7 +69,9 @@ class PublicKey:
 
 
 def cleaned(text: str) -> str:
-    """Undo what editors and shells do to the content of a file: byte order marks, quotes, and line ends as ``\\n``."""
+    """Remove artifacts of editors and shells from a key: byte order marks, quotes, and newlines escaped as
+    ``\\n``.
+    """
     bare = text.strip().strip("\ufeff\"'")
     if "\n" not in bare:
         bare = bare.replace("\\n", "\n")
@@ -77,18 +79,18 @@ def cleaned(text: str) -> str:
 
 
 def public_text(key: PrivateKey) -> str:
-    """The public key of ``key`` as a line of a ``.pub`` file."""
+    """Return the public half of ``key`` as a line of a ``.pub`` file."""
     return key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode() + "\n"
 
 
 def private_text(key: PrivateKey) -> str:
-    """``key`` as a file that ``ssh -i`` accepts."""
+    """Return ``key`` in a file format that ``ssh -i`` accepts."""
     form = PrivateFormat.OpenSSH if isinstance(key, ed25519.Ed25519PrivateKey) else PrivateFormat.TraditionalOpenSSL
     return key.private_bytes(Encoding.PEM, form, NoEncryption()).decode()
 
 
 def parse_private(text: str) -> PrivateKey:
-    """Read a private key in the format of OpenSSH or in PEM. Raises InvalidRequest, which does not quote the key."""
+    """Parse a private key in OpenSSH or PEM format. Raises InvalidRequest, whose message never includes the key."""
     data = cleaned(text).strip().encode() + b"\n"
     try:
         if b"BEGIN OPENSSH" in data:
@@ -111,8 +113,11 @@ def parse_private(text: str) -> PrivateKey:
 
 
 async def generate(key_type: str, bits: int) -> PrivateKey:
-    """Generate a key. ``key_type`` is a short or a full name. 0 ``bits`` are the default, and the full name of a curve
-    has its own size. Raises InvalidRequest."""
+    """Generate a private key. Raises InvalidRequest if the type or size is not supported.
+
+    ``key_type`` is a short name (``ec``) or a full SSH name. ``bits`` is 0 for the default size, and is ignored if the
+    full name specifies a curve.
+    """
     if key_type in ("ed25519", "ssh-ed25519"):
         return ed25519.Ed25519PrivateKey.generate()
     if key_type in ("rsa", "ssh-rsa"):

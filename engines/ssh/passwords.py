@@ -1,4 +1,4 @@
-"""``creds``, ``verify`` and ``lookup``: one-time passwords for machines, which check them with this server."""
+"""``creds``, ``verify`` and ``lookup``: one-time passwords (OTPs), which SSH hosts verify with this server."""
 
 from __future__ import annotations
 
@@ -45,6 +45,7 @@ class PasswordRoutes(Store):
         self._old_salt = (await storage.get(OLD_SALT) or b"").decode()
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert the type and internal data of a Vault OTP lease during migration. Returns None for other types."""
         if secret_type != "secret_otp_type":
             return None
         return OTP, {"name": _stored_name(self._old_salt + internal["otp"])}
@@ -73,13 +74,13 @@ class PasswordRoutes(Store):
 
     @revoke(OTP)
     async def remove_password(self, req: Request, lease: Lease) -> None:
-        """Make the password invalid if it was not used yet."""
+        """Invalidate the one-time password of a revoked lease, if it has not been used yet."""
         req.storage.delete(lease.internal["name"])
 
     @update("verify", auth=False)
     async def verify_password(self, req: Request, p: VerifyParams) -> dict[str, Any]:
-        """Check a one-time password, which is then used up. Machines ask this when somebody logs in."""
-        if p.otp == "verify-echo-request":  # by which vault-ssh-helper checks its configuration
+        """Verify and consume a one-time password. SSH hosts call this when a user logs in."""
+        if p.otp == "verify-echo-request":  # vault-ssh-helper sends this to test its configuration.
             return {"message": "verify-echo-response"}
         name = _stored_name(p.otp)
         raw = await req.storage.get(name)
@@ -89,30 +90,30 @@ class PasswordRoutes(Store):
         if raw is None:
             raise InvalidRequest("OTP not found")
         req.storage.delete(name)
-        found: dict[str, Any] = orjson.loads(raw)
-        return found
+        entry: dict[str, Any] = orjson.loads(raw)
+        return entry
 
     @update("lookup", writes=False)
     async def find_roles(self, req: Request, p: AddressParams) -> dict[str, Sequence[str]]:
         """List the roles that issue one-time passwords for a machine."""
-        address, anywhere = _address(p.ip), await self.zero_address(req.storage)
-        found = []
+        address, zero_address_roles = _address(p.ip), await self.zero_address(req.storage)
+        matching_roles = []
         for name in await req.storage.list(ROLES):
             role = await self.role(req.storage, name)
-            if role and role.key_type == OTP and _allows(role, address, anywhere=name in anywhere):
-                found.append(name)
-        return {"roles": found}
+            if role and role.key_type == OTP and _allows(role, address, anywhere=name in zero_address_roles):
+                matching_roles.append(name)
+        return {"roles": matching_roles}
 
     @read("config/zeroaddress")
     async def read_zero_address(self, req: Request, p: NoParams) -> dict[str, Sequence[str]]:
-        """List the roles whose one-time passwords may be for any machine."""
+        """List the roles that may issue one-time passwords for any IP address."""
         if await req.storage.get(ZERO_ADDRESS) is None:
             raise NotFound
         return {"roles": await self.zero_address(req.storage)}
 
     @update("config/zeroaddress")
     async def write_zero_address(self, req: Request, p: ZeroAddressParams) -> None:
-        """Choose the roles whose one-time passwords may be for any machine that their exclude_cidr_list allows."""
+        """Set the roles that may issue one-time passwords for any IP address outside their exclude_cidr_list."""
         if not p.roles:
             raise InvalidRequest("Missing roles")
         for name in p.roles:
@@ -127,27 +128,28 @@ class PasswordRoutes(Store):
 
     @delete("tidy/dynamic-keys")
     async def tidy_dynamic_keys(self, req: Request, p: NoParams) -> dict[str, str]:
-        """Do nothing. Clients of old versions of Vault remove a kind of key here that this server does not issue."""
+        """Do nothing. This exists for clients of old Vault versions, whose dynamic keys this server does not issue."""
         return {"message": "Removed 0 of 0 host keys."}
 
 
 def _address(text: str) -> str:
-    """Return an address in its usual form, by which the machine knows itself. Raises InvalidRequest."""
+    """Return the canonical form of an IP address, with IPv4-mapped addresses as IPv4. Raises InvalidRequest."""
     if not text:
         raise InvalidRequest("Missing ip")
     try:
-        found = ipaddress.ip_address(text)
+        address = ipaddress.ip_address(text)
     except ValueError:
         raise InvalidRequest(f'Invalid IP "{text[:64]}"') from None
-    return str((found.version == 6 and found.ipv4_mapped) or found)
+    return str((address.version == 6 and address.ipv4_mapped) or address)
 
 
 def _allows(role: RoleFields, address: str, *, anywhere: bool) -> bool:
+    """Return whether the role's CIDR lists allow ``address``. With ``anywhere``, only the exclusions apply."""
     if address_in(address, names(role.exclude_cidr_list)):
         return False
     return anywhere or address_in(address, names(role.cidr_list))
 
 
 def _stored_name(password: str) -> str:
-    """Names in the storage are not encrypted, so the password is not part of them."""
+    """Return the storage key of an OTP. It uses a hash of the password, because storage keys are not encrypted."""
     return PASSWORDS + sha256(password.encode()).hexdigest()

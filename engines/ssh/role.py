@@ -1,4 +1,4 @@
-"""The fields of a role, which define who may get what, and their checks."""
+"""The fields of an SSH role, which define what clients may request, and their validation."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PORT = 22
 
 
 class RoleFields(Params):
-    """The fields of a role, in requests and in the storage. Lists are texts with commas, as clients of Vault expect."""
+    """The fields of a role, in requests and in storage. Lists are comma-separated strings, as Vault clients expect."""
 
     key_type: Annotated[str, Field("What the role issues: ca for certificates, otp for one-time passwords.")] = ""
     default_user: Annotated[str, Field(
@@ -87,7 +87,7 @@ _ONLY_OTP = ("cidr_list", "exclude_cidr_list", "port")
 
 
 def checked(p: RoleFields) -> dict[str, Any]:
-    """Return the fields to store and to show: those of the role's type. Raises InvalidRequest."""
+    """Validate a role, and return the fields that apply to its key type, for storage. Raises InvalidRequest."""
     for limit in ("allowed_critical_options", "exclude_cidr_list"):
         if "," in (text := getattr(p, limit)) and not names(text):
             raise InvalidRequest(f"{limit} has only empty items, and would limit nothing")
@@ -112,25 +112,25 @@ def checked(p: RoleFields) -> dict[str, Any]:
     }
 
 
-def _key_lengths(given: dict[str, Any]) -> dict[str, list[int]]:
+def _key_lengths(lengths: dict[str, Any]) -> dict[str, list[int]]:
     try:
-        return {name: COMMA_INTS.parse(sizes) for name, sizes in given.items()}
+        return {name: COMMA_INTS.parse(sizes) for name, sizes in lengths.items()}
     except ValueError as error:
         raise InvalidRequest(f"error processing allowed_user_key_lengths: {error}") from None
 
 
 def warnings_about(p: RoleFields) -> list[str]:
     """Return a warning for each type of key that is allowed, but not supported."""
-    known = {*NAMES, *(short for all_ in NAMES.values() for short in all_)}
+    supported = {*NAMES, *(short for aliases in NAMES.values() for short in aliases)}
     return [
         f"allowed_user_key_lengths: keys of type {name[:64]!r} are not supported; use rsa, ec or ed25519"
         for name in p.allowed_user_key_lengths
-        if name not in known
+        if name not in supported
     ]
 
 
 def check_key(role: RoleFields, key: PublicKey) -> None:
-    """Raises InvalidRequest if the role does not allow the type or the size of a key."""
+    """Raise InvalidRequest if the role does not allow the type or size of ``key``."""
     allowed = role.allowed_user_key_lengths
     if not allowed:
         return
@@ -140,10 +140,10 @@ def check_key(role: RoleFields, key: PublicKey) -> None:
             f"public_key failed to meet the key requirements: key of type {NAMES[key.type][0]} is not allowed"
         )
     has_one_size = (key.type in allowed and key.type != "ssh-rsa") or "ed25519" in key.type
-    if not has_one_size and not any(key.bits in each for each in sizes):
+    if not has_one_size and not any(key.bits in allowed_bits for allowed_bits in sizes):
         raise InvalidRequest(f"public_key failed to meet the key requirements: key is of an invalid size: {key.bits}")
 
 
 def names(text: str) -> Sequence[str]:
-    """The different names in a text with commas, in their order."""
-    return tuple(dict.fromkeys(name for each in text.split(",") if (name := each.strip())))
+    """Split a comma-separated string into its distinct non-empty items, in order."""
+    return tuple(dict.fromkeys(name for item in text.split(",") if (name := item.strip())))

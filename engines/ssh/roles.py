@@ -1,4 +1,4 @@
-"""``roles``: who may get which certificates and one-time passwords."""
+"""``roles``: the routes for roles, which define the certificates and one-time passwords that clients may request."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ class RoleRoutes(Store):
     @list_("roles")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        found = await listed(req, ROLES, p)
+        listing = await listed(req, ROLES, p)
         info = {}
-        for name in found["keys"]:
+        for name in listing["keys"]:
             role = await self.role(req.storage, name)
             assert role is not None
             info[name] = {"key_type": role.key_type} | ({"issuer_ref": role.issuer_ref} if role.key_type == CA else {})
-        return found | {"key_info": info}
+        return listing | {"key_info": info}
 
     @read("roles/{role:account}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
@@ -57,7 +57,7 @@ class RoleRoutes(Store):
 
     @update("roles/{role:account}")
     async def write_role(self, req: Request, p: RoleParams) -> Response:
-        """Create or replace a role. Fields that are missing get their defaults."""
+        """Create or replace a role. Omitted fields are set to their defaults."""
         req.storage.put(ROLES + p.role, orjson.dumps(checked(p)))
         return Response(warnings=warnings_about(p))
 
@@ -65,7 +65,7 @@ class RoleRoutes(Store):
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role. Certificates that it has issued stay valid."""
         req.storage.delete(ROLES + p.role)
-        left = await self.zero_address(req.storage)
-        if p.role in left:  # a new role of this name must not be valid for any address
-            left.remove(p.role)
-            req.storage.put(ZERO_ADDRESS, orjson.dumps(left))
+        zero_address_roles = await self.zero_address(req.storage)
+        if p.role in zero_address_roles:  # A new role with this name must not inherit access to all addresses.
+            zero_address_roles.remove(p.role)
+            req.storage.put(ZERO_ADDRESS, orjson.dumps(zero_address_roles))

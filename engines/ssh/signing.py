@@ -72,10 +72,11 @@ class SigningRoutes(Store):
         return response
 
     async def _certify(self, req: Request, role: RoleFields, p: CertificateParams, public_key: str) -> Response:
+        """Check the request against the role, sign ``public_key`` with the role's issuer, and return the response."""
         if p.cert_type not in TYPES:
             raise InvalidRequest("cert_type must be either 'user' or 'host'")
-        may = role.allow_host_certificates if p.cert_type == "host" else role.allow_user_certificates
-        if role.key_type != CA or not may:
+        type_allowed = role.allow_host_certificates if p.cert_type == "host" else role.allow_user_certificates
+        if role.key_type != CA or not type_allowed:
             raise InvalidRequest(f"cert_type '{p.cert_type}' is not allowed by role")
         try:
             key = PublicKey.parse(public_key)
@@ -103,19 +104,19 @@ class SigningRoutes(Store):
         return Response(data=data, warnings=[*warnings, *_principal_warnings(p, principals)])
 
     async def _principals(self, role: RoleFields, p: CertificateParams, client: Client | None) -> Sequence[str]:
-        """Return the names for which the certificate is valid. Raises InvalidRequest if the role does not allow one."""
+        """Return the principals for the certificate. Raises InvalidRequest if the role does not allow one of them."""
         host = p.cert_type == "host"
         text = role.allowed_domains if host else role.allowed_users
         allowed: Sequence[str] = ()
         if text != "*":
             template = role.allowed_domains_template if host else role.allowed_users_template
             allowed = await self._filled(role, text, client, template=template)
-        wanted = names(p.valid_principals)
-        if not wanted and host and not role.allow_empty_principals:
-            wanted = _hosts(role, allowed)
-        elif not wanted and not host:
-            wanted = await self._filled(role, role.default_user, client, template=role.default_user_template)
-        if not wanted:
+        requested = names(p.valid_principals)
+        if not requested and host and not role.allow_empty_principals:
+            requested = _hosts(role, allowed)
+        elif not requested and not host:
+            requested = await self._filled(role, role.default_user, client, template=role.default_user_template)
+        if not requested:
             if role.allow_empty_principals:
                 return []
             raise InvalidRequest(
@@ -123,21 +124,25 @@ class SigningRoutes(Store):
                 f" valid_principals{'' if host else ' or default_user'}"
             )
         if text == "*":
-            return wanted
+            return requested
         if not allowed:
             raise InvalidRequest("role is not configured to allow any principals")
-        for name in wanted:
+        for name in requested:
             if not (_in_domains(role, name, allowed) if host else name in allowed):
                 raise InvalidRequest(f"{name} is not a valid value for valid_principals")
-        return wanted
+        return requested
 
     async def _filled(self, role: RoleFields, text: str, client: Client | None, *, template: bool) -> Sequence[str]:
-        """Return the names in ``text``, with identity templates filled in. Those without a value are left out."""
+        """Split a comma-separated list, expanding identity templates if ``template`` is set.
+
+        Templates without a value are omitted. Unless the role allows commas, raises PermissionDenied if an expanded
+        value has a comma or surrounding whitespace.
+        """
         if not template:
             return names(text)
         filled = []
-        for each in names(text):
-            value = await self._fill(each, client, wildcards=role.allow_wildcards_in_identity_templates)
+        for name in names(text):
+            value = await self._fill(name, client, wildcards=role.allow_wildcards_in_identity_templates)
             if value and not role.allow_commas_in_identity_templates:
                 if "," in value:
                     raise PermissionDenied('template substitution contains forbidden value: ","')
@@ -152,14 +157,14 @@ class SigningRoutes(Store):
         return await system.fill_template(template, client, wildcards=wildcards)
 
     async def _extensions(
-        self, role: RoleFields, wanted: Mapping[str, str], client: Client | None
+        self, role: RoleFields, requested: Mapping[str, str], client: Client | None
     ) -> tuple[Mapping[str, str], list[str]]:
         """Return the extensions of a certificate, and warnings. Raises InvalidRequest."""
-        if wanted:
+        if requested:
             allowed = names(role.allowed_extensions)
-            if refused := [name for name in wanted if name not in allowed and role.allowed_extensions != "*"]:
-                raise InvalidRequest(f"extensions [{' '.join(refused)}] are not on allowed list")
-            return wanted, []
+            if disallowed := [name for name in requested if name not in allowed and role.allowed_extensions != "*"]:
+                raise InvalidRequest(f"extensions [{' '.join(disallowed)}] are not on allowed list")
+            return requested, []
         if not role.default_extensions_template:
             return role.default_extensions, []
         filled = {
@@ -169,18 +174,18 @@ class SigningRoutes(Store):
         warning = f"These extensions were left out, because their identity templates have no value: {missing}"
         return {name: value for name, value in filled.items() if value is not None}, [warning] if missing else []
 
-    def _lifetime(self, role: RoleFields, wanted: int) -> int:
-        """Return the lifetime of a certificate in seconds. Raises InvalidRequest if ``wanted`` is too long."""
+    def _lifetime(self, role: RoleFields, requested: int) -> int:
+        """Return the certificate's TTL in seconds. Raises InvalidRequest if ``requested`` exceeds the maximum."""
         system = self.context.system
         assert system is not None
-        longest = min(role.max_ttl or system.max_ttl(), system.max_ttl())
-        if wanted > longest:
-            raise InvalidRequest(f"ttl is larger than maximum allowed {longest}")
-        return wanted or min(role.ttl or system.default_ttl(), longest)
+        max_ttl = min(role.max_ttl or system.max_ttl(), system.max_ttl())
+        if requested > max_ttl:
+            raise InvalidRequest(f"ttl is larger than maximum allowed {max_ttl}")
+        return requested or min(role.ttl or system.default_ttl(), max_ttl)
 
 
 def _hosts(role: RoleFields, domains: Sequence[str]) -> Sequence[str]:
-    """Return all names that a role allows, as patterns. These are the principals of a host whose client names none."""
+    """Return patterns for all host names that the role allows, for a request that specifies no principals."""
     bare = domains if role.allow_bare_domains else ()
     return (*bare, *(f"*.{domain}" for domain in domains if role.allow_subdomains))
 
@@ -189,7 +194,7 @@ def _principal_warnings(p: CertificateParams, principals: Sequence[str]) -> list
     """Return a warning about principals that some versions of OpenSSH do not accept."""
     if not principals:
         return ["OpenSSH refuses certificates without principals from version 10.3 on: set valid_principals."]
-    if p.cert_type == "host" and any("*" in each for each in principals):
+    if p.cert_type == "host" and any("*" in principal for principal in principals):
         return [
             f"The certificate is valid for {','.join(principals)[:256]}. OpenSSH understands such patterns from version"
             " 10.3 on. For older clients, set valid_principals to the names of the host."
@@ -203,17 +208,23 @@ def _in_domains(role: RoleFields, name: str, domains: Sequence[str]) -> bool:
     return role.allow_subdomains and any(name.endswith(f".{domain}") for domain in domains)
 
 
-def _critical_options(role: RoleFields, wanted: Mapping[str, str]) -> Mapping[str, str]:
-    """Return the critical options of a certificate. They restrict its use, so a client can add some, but can replace
-    those of the role only if the role allows it. Raises InvalidRequest."""
+def _critical_options(role: RoleFields, requested: Mapping[str, str]) -> Mapping[str, str]:
+    """Merge the requested critical options with the role's defaults. Raises InvalidRequest if one is not allowed.
+
+    Critical options restrict a certificate, so a client may add some, but may override a default only if the role
+    allows it.
+    """
     allowed = names(role.allowed_critical_options)
-    refused = [name for name in wanted if name not in allowed and (allowed or name in role.default_critical_options)]
-    if refused:
-        raise InvalidRequest(f"critical options not on allowed list: [{' '.join(refused)}]")
-    return {**role.default_critical_options, **wanted}
+    disallowed = [
+        name for name in requested if name not in allowed and (allowed or name in role.default_critical_options)
+    ]
+    if disallowed:
+        raise InvalidRequest(f"critical options not on allowed list: [{' '.join(disallowed)}]")
+    return {**role.default_critical_options, **requested}
 
 
 def _key_id(role: RoleFields, p: CertificateParams, key: PublicKey, client: Client | None) -> str:
+    """Return the certificate's key ID: the requested one if the role allows that, or else from ``key_id_format``."""
     if p.key_id:
         if not role.allow_user_key_ids:
             raise InvalidRequest("setting key_id is not allowed by role")
@@ -223,4 +234,4 @@ def _key_id(role: RoleFields, p: CertificateParams, key: PublicKey, client: Clie
         "role_name": p.role,
         "public_key_hash": sha256(key.blob).hexdigest(),
     }
-    return re.sub(r"{{(\w+)}}", lambda found: values.get(found[1], found[0]), role.key_id_format or _KEY_ID)
+    return re.sub(r"{{(\w+)}}", lambda match: values.get(match[1], match[0]), role.key_id_format or _KEY_ID)

@@ -9,7 +9,7 @@ from .signing import SigningRoutes
 
 
 class Ssh(CaRoutes, RoleRoutes, SigningRoutes, PasswordRoutes):
-    """Let people and machines log in with SSH for a limited time.
+    """Issue short-lived SSH credentials for users and hosts.
 
-    A role of type ``ca`` signs the SSH keys of users or hosts. One of type ``otp`` issues one-time passwords.
+    A role of type ``ca`` signs the SSH keys of users or hosts. A role of type ``otp`` issues one-time passwords.
     """

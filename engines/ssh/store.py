@@ -1,10 +1,10 @@
-"""The storage of a mount, and the base class of the engine's routes.
+"""The storage layout of a mount, and the base class of the engine's routes.
 
-issuers              all issuers with their keys (``Issuers``)
-role/<name>          the fields of a role
-zero-address         the names of the roles whose one-time passwords are valid for any address
-otp/<hash>           a one-time password that was not used yet: its user, address and role
-old-salt             precedes one-time passwords of Vault or OpenBao in their hashes, if some were taken over
+issuers         all issuers with their keys (``Issuers``)
+role/<name>     the fields of a role
+zero-address    the names of the roles whose one-time passwords are valid for any address
+otp/<hash>      an unused one-time password: its user, address and role
+old-salt        the salt in the hashes of one-time passwords that were migrated from Vault or OpenBao
 """
 
 from __future__ import annotations
@@ -44,5 +44,6 @@ class Store(Engine):
         return None if raw is None else self._roles(name, raw)
 
     async def zero_address(self, storage: ReadView) -> list[str]:
+        """Return the names of the roles that may issue one-time passwords for any IP address."""
         raw = await storage.get(ZERO_ADDRESS)
         return [] if raw is None else list(orjson.loads(raw))

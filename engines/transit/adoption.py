@@ -1,7 +1,7 @@
-"""Takes over the keys of Vault and OpenBao.
+"""Migrates the transit keys of Vault and OpenBao.
 
 ``policy/<name>`` has the settings of a key and the versions that can decrypt, and ``archive/<name>`` has all versions.
-A backup consists of the same two parts, so ``backup_format`` reads them.
+A backup consists of the same two parts, so ``backup_format`` parses them.
 """
 
 from __future__ import annotations
@@ -25,17 +25,18 @@ _OLD_WRAPPING_KEY = "import/wrapping-key"
 _EXTERNAL = 10_000
 _VAULT_MANAGED, _VAULT_HMAC = 10, 11
 _HMAC_SIZE = 32
-_DECRYPTS_ONLY = 2  # a version of convergent encryption: decryption is the same as that of version 3
+_DECRYPTS_ONLY = 2  # Its ciphertexts decrypt in the same way as those of version 3.
 
 
 async def adopt(engine: Keys, old: OldMount, new: NewMount) -> None:
+    """Migrate the Vault or OpenBao transit mount ``old`` to ``new``, and report keys that cannot be converted."""
     for entry in (SETTINGS, CACHE):
-        if (found := old.json(entry)) is not None:
-            await new.put(entry, orjson.dumps(found["size"] if entry == CACHE else found))
-    for place in old.keys(POLICIES):
-        name = place.removeprefix(POLICIES)
+        if (stored := old.json(entry)) is not None:
+            await new.put(entry, orjson.dumps(stored["size"] if entry == CACHE else stored))
+    for storage_key in old.keys(POLICIES):
+        name = storage_key.removeprefix(POLICIES)
         with reported(new, f"keys/{name}"):
-            key = await _key(old, new, name, old.json(place))
+            key = await _key(old, new, name, old.json(storage_key))
             if name == _OLD_WRAPPING_KEY:
                 await new.put(WRAPPING_KEY, key.latest.material)
                 continue
@@ -44,19 +45,19 @@ async def adopt(engine: Keys, old: OldMount, new: NewMount) -> None:
                 engine.save(storage, key)
 
             await new.run(save)
-    names = (place.removeprefix(POLICIES) for place in old.keys(POLICIES))
+    names = (storage_key.removeprefix(POLICIES) for storage_key in old.keys(POLICIES))
     await new.count("keys of transit", sum(name != _OLD_WRAPPING_KEY for name in names), POLICIES)
     await new.run(engine.setup)
 
 
 async def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) -> Key:
-    """Raises InvalidRequest if the key cannot be taken over."""
+    """Convert a stored Vault key (``policy``) and its archive. Raises InvalidRequest if it cannot be migrated."""
     kind = policy.get("type") or 0
     if kind == _EXTERNAL or (old.is_vault and kind == _VAULT_MANAGED):
         raise InvalidRequest("its key material is outside the server: create it again, with the same external key")
     if old.is_vault and kind == _VAULT_HMAC:
         policy["key_size"] = policy.get("key_size") or _HMAC_SIZE
-    if policy.get("key"):  # from before keys had versions
+    if policy.get("key"):  # Legacy format from before keys had versions.
         policy["keys"] = {"1": {"key": policy["key"]}}
     policy["latest_version"] = policy.get("latest_version") or 1
     archived = (old.json(f"archive/{name}") or {}).get("keys") or []
@@ -78,9 +79,9 @@ async def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) 
 
 
 def _complete(entry: dict[str, Any]) -> None:
-    """Add what the versions of old keys lack."""
+    """Add the creation time and the HMAC key to a key version from an old Vault release, if they are missing."""
     if not any(entry.get(name) for name in ("key", "ec_x", "rsa_key", "rsa_public_key", "public_key")):
-        return  # the place of a version that does not exist
+        return  # A placeholder for a version that does not exist.
     if entry.get("time") in (None, backup_format.NEVER):
         entry["time"] = rfc3339(entry.get("creation_time") or 0)
     entry["hmac_key"] = entry.get("hmac_key") or b64encode_as_string(secrets.token_bytes(_HMAC_SIZE))

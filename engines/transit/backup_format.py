@@ -1,10 +1,9 @@
-"""Backups of whole keys, as text. The format is the original's, so that each server can restore the backups of the
-other.
+"""The text format of key backups. It is Vault's format, so each server can restore the other's backups.
 
 A backup is JSON in base64. ``policy`` has the settings and, by version, the ``keys`` that can decrypt.
 ``archived_keys`` lists all keys, starting with version ``archive_min_version``; if that is 0, the list starts with an
-empty entry for version 0, which does not exist. In an entry, ``key`` is a symmetric key, or the seed and the public key
-of Ed25519, concatenated. Elliptic curve and RSA keys are stored as numbers.
+empty entry for version 0, which does not exist. In an entry, ``key`` is a symmetric key, or the concatenated seed and
+public key of Ed25519. Elliptic curve and RSA keys are stored as numbers.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ _TYPES = {
     "aes128-cmac": 12, "aes256-cmac": 13,
 }  # fmt: skip
 _NAMES = {number: name for name, number in _TYPES.items()}
-_VAULT_HMAC = 11  # in Vault; OpenBao uses this number for XChaCha20. Only HMAC keys have a size
+_VAULT_HMAC = 11  # OpenBao uses this number for XChaCha20. Only HMAC keys have a key_size.
 
 _KDFS = {COUNTER_HMAC: 0, HKDF_SHA256: 1}
 _CURVES: dict[str, ec.EllipticCurve] = {
@@ -78,8 +77,8 @@ def dump(key: Key) -> str:
         "AllowImportedKeyRotation": key.allow_rotation,
         "soft_deleted": key.soft_deleted,
     }
-    whole = {"policy": policy, "archived_keys": {"keys": archived}}
-    return b64encode_as_string(json.dumps(whole, separators=(",", ":")).encode())
+    backup = {"policy": policy, "archived_keys": {"keys": archived}}
+    return b64encode_as_string(json.dumps(backup, separators=(",", ":")).encode())
 
 
 async def load(backup: str) -> Key:
@@ -105,7 +104,8 @@ async def parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]
     """Build the key with these settings and versions. Raises InvalidRequest if they are damaged or inconsistent."""
     try:
         key = await run_in_thread(_parse, policy, archived)
-    except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError):  # may quote a secret
+    # The error could contain a secret.
+    except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError):
         raise InvalidRequest("it is damaged") from None
     # Each version is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
     for version in key.versions.values():
@@ -116,49 +116,63 @@ async def parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]
 
 
 def _parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> Key:
+    """Build a Key from a backup's policy and archived versions, without the slow RSA consistency check."""
     type_ = _type(policy)
     latest = _number(policy, "latest_version")
-    least = _number(policy, "min_decryption_version") or 1
-    encrypting = _number(policy, "min_encryption_version")
-    available = _number(policy, "min_available_version")
-    if not latest >= 1 or least > latest or encrypting > latest or available > least:
+    min_decryption = _number(policy, "min_decryption_version") or 1
+    min_encryption = _number(policy, "min_encryption_version")
+    min_available = _number(policy, "min_available_version")
+    if not latest >= 1 or min_decryption > latest or min_encryption > latest or min_available > min_decryption:
         raise InvalidRequest("its minimum versions and its latest version contradict each other")
     derived, convergent = bool(policy.get("derived")), bool(policy.get("convergent_encryption"))
     if (derived and not type_.derives) or (convergent and not (derived and type_.converges)):
         raise InvalidRequest(f"keys of type {type_.name} are not derived")
-    # The original marks imported Ed25519 keys in the same way as other imported keys, and then cannot sign with them.
+    # OpenBao marks imported Ed25519 keys like other imported keys, and then cannot sign with them.
     kdf = COUNTER_HMAC if derived and type_.encrypts and not policy.get("kdf") else HKDF_SHA256
     first = _number(policy, "archive_min_version")
-    entries = {first + place: entry for place, entry in enumerate(archived)}
+    entries = {first + index: entry for index, entry in enumerate(archived)}
     entries |= {int(number): entry for number, entry in (policy.get("keys") or {}).items()}
-    nonces = _number(policy, "convergent_version", least=-1)
+    convergent_version = _number(policy, "convergent_version", least=-1)
     versions: dict[int, Version] = {}
-    for number in range(latest, max(available, 1) - 1, -1):  # versions before a gap cannot be restored
+    for number in range(latest, max(min_available, 1) - 1, -1):  # versions before a gap cannot be restored
         if number not in entries or entries[number].get("time") in (None, NEVER):
             break
-        versions[number] = _load_version(type_, entries[number], convergent=convergent, nonces=nonces, kdf=kdf)
+        versions[number] = _load_version(
+            type_, entries[number], convergent=convergent, nonces=convergent_version, kdf=kdf
+        )
     oldest = min(versions, default=latest + 1)
-    if oldest > least:
+    if oldest > min_decryption:
         raise InvalidRequest(f"version {oldest - 1} is missing")
     return Key(
-        str(policy["name"]), type_, versions, latest, least, encrypting, oldest if oldest > 1 else available,
+        str(policy["name"]),
+        type_,
+        versions,
+        latest,
+        min_decryption,
+        min_encryption,
+        oldest if oldest > 1 else min_available,
         key_size=len(versions[latest].material) if type_.name == "hmac" else 0,
         auto_rotate_period=_number(policy, "auto_rotate_period") // _NANOSECONDS,
-        derived=derived, convergent_encryption=convergent,
-        exportable=bool(policy.get("exportable")), allow_plaintext_backup=bool(policy.get("allow_plaintext_backup")),
-        deletion_allowed=bool(policy.get("deletion_allowed")), soft_deleted=bool(policy.get("soft_deleted")),
-        imported_key=bool(policy.get("Imported")), allow_rotation=bool(policy.get("AllowImportedKeyRotation")),
+        derived=derived,
+        convergent_encryption=convergent,
+        exportable=bool(policy.get("exportable")),
+        allow_plaintext_backup=bool(policy.get("allow_plaintext_backup")),
+        deletion_allowed=bool(policy.get("deletion_allowed")),
+        soft_deleted=bool(policy.get("soft_deleted")),
+        imported_key=bool(policy.get("Imported")),
+        allow_rotation=bool(policy.get("AllowImportedKeyRotation")),
         backup_info=info_of(policy.get("backup_info")),
-    )  # fmt: skip
+    )
 
 
 def info(time: float, version: int) -> dict[str, Any]:
-    """The time of a backup or restore, and the latest version of the key at that time."""
+    """Return a ``backup_info`` or ``restore_info`` value: the time, and the key's latest version at that time."""
     return {"time": rfc3339(time), "version": version}
 
 
-def info_of(found: Mapping[str, Any] | None) -> dict[str, Any] | None:
-    return info(parse_rfc3339(found["time"]), _number(found, "version")) if found else None
+def info_of(stored: Mapping[str, Any] | None) -> dict[str, Any] | None:
+    """Parse the ``backup_info`` or ``restore_info`` of a backup. Returns None if it is missing."""
+    return info(parse_rfc3339(stored["time"]), _number(stored, "version")) if stored else None
 
 
 def _type(policy: Mapping[str, Any]) -> KeyType:
@@ -170,18 +184,20 @@ def _type(policy: Mapping[str, Any]) -> KeyType:
 
 
 def _number(mapping: Mapping[str, Any], name: str, *, least: int = 0) -> int:
+    """Return the integer field ``name``, or 0 if it is missing. Raises InvalidRequest if it is out of range."""
     value = mapping.get(name) or 0
     if type(value) is not int or not least <= value < 2**63:
         raise InvalidRequest(f"{name} is not a valid number")
     return value
 
 
-def _entry(**known: Any) -> dict[str, Any]:
+def _entry(**values: Any) -> dict[str, Any]:
+    """Return the backup entry for a key version, with empty defaults for the fields that are not in ``values``."""
     return {
         "key": None, "hmac_key": None, "time": NEVER, "ec_x": None, "ec_y": None, "ec_d": None, "rsa_key": None,
         "rsa_public_key": None, "public_key": "", "convergent_version": 0, "creation_time": 0,
         "certificate_chain": None, "external_key_ref": "",
-    } | known  # fmt: skip
+    } | values  # fmt: skip
 
 
 def _dump_version(version: Version) -> dict[str, Any]:
@@ -197,16 +213,19 @@ def _dump_version(version: Version) -> dict[str, Any]:
 
 
 def _load_version(type_: KeyType, entry: Mapping[str, Any], *, convergent: bool, nonces: int, kdf: str) -> Version:
-    """``nonces`` is the convergent version of all versions, or -1 if each version has its own."""
+    """Parse a key version from a backup entry. Raises InvalidRequest if it is unsupported or incomplete.
+
+    ``convergent_version`` applies to all versions of the key, or is -1 if each version has its own.
+    """
     if convergent and (entry.get("convergent_version") if nonces == -1 else nonces) != CONVERGENT:
         raise InvalidRequest(f"only convergent encryption of version {CONVERGENT} is supported")
-    take: dict[str, Callable[[KeyType, Mapping[str, Any]], tuple[bytes, PublicKey | None]]] = {
+    loaders: dict[str, Callable[[KeyType, Mapping[str, Any]], tuple[bytes, PublicKey | None]]] = {
         "": _load_symmetric, "ed25519": _load_ed25519, "ecdsa": _load_ecdsa, "rsa": _load_rsa,
     }  # fmt: skip
-    material, public = take[type_.family](type_, entry)
+    material, public = loaders[type_.family](type_, entry)
     certificates = tuple(map(decode, entry.get("certificate_chain") or ()))
-    for each in certificates:
-        load_der_x509_certificate(each)
+    for der in certificates:
+        load_der_x509_certificate(der)
     if not entry.get("hmac_key"):
         raise InvalidRequest("a version has no HMAC key")
     return Version(
@@ -241,9 +260,9 @@ def _dump_ed25519(version: Version) -> dict[str, Any]:
 def _load_ed25519(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKey | None]:
     if not entry.get("key"):
         return b"", Ed25519PublicKey.from_public_bytes(decode(entry["public_key"]))
-    both = decode(entry["key"])
-    private = Ed25519PrivateKey.from_private_bytes(both[:32])
-    if both[32:] != private.public_key().public_bytes_raw():
+    seed_and_public = decode(entry["key"])
+    private = Ed25519PrivateKey.from_private_bytes(seed_and_public[:32])
+    if seed_and_public[32:] != private.public_key().public_bytes_raw():
         raise InvalidRequest("the halves of a pair do not go together")
     return pkcs8(private), None
 
@@ -252,12 +271,12 @@ def _dump_ecdsa(version: Version) -> dict[str, Any]:
     public = version.public
     assert isinstance(public, ec.EllipticCurvePublicKey)
     point = public.public_numbers()
-    known = {"ec_x": point.x, "ec_y": point.y, "public_key": public_text(public)}
+    fields = {"ec_x": point.x, "ec_y": point.y, "public_key": public_text(public)}
     if version.material:
         private = version.private
         assert isinstance(private, ec.EllipticCurvePrivateKey)
-        known["ec_d"] = private.private_numbers().private_value
-    return known
+        fields["ec_d"] = private.private_numbers().private_value
+    return fields
 
 
 def _load_ecdsa(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKey | None]:

@@ -19,9 +19,9 @@ _NAME = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
 
 
 def _lost(key: Key, backup: Key) -> str:
-    """Return the numbers of the versions that are gone if ``backup`` replaces ``key``."""
-    kept = {number: (each.material, each.public_bytes) for number, each in backup.versions.items()}
-    lost = [n for n, each in key.versions.items() if kept.get(n) != (each.material, each.public_bytes)]
+    """Return the comma-separated version numbers of ``key`` that would be lost if ``backup`` replaced it."""
+    kept = {number: (version.material, version.public_bytes) for number, version in backup.versions.items()}
+    lost = [n for n, version in key.versions.items() if kept.get(n) != (version.material, version.public_bytes)]
     return ", ".join(map(str, sorted(lost)))
 
 
@@ -61,12 +61,12 @@ class BackupRoutes(Keys):
             raise InvalidRequest("key names cannot be paths")
         if not _NAME.fullmatch(name):
             raise InvalidRequest("a key name has letters, digits, and _ - . between them")
-        present = await self.find(req.storage, name)
-        if present and not p.force:
+        existing_key = await self.find(req.storage, name)
+        if existing_key and not p.force:
             raise InvalidRequest(f'key "{name}" already exists')
         restored = backup_format.info(self.clock.time(), key.latest_version)
         self.save(req.storage, key.changed(name=name, restore_info=restored))
-        if present and (lost := _lost(present, key)):
+        if existing_key and (lost := _lost(existing_key, key)):
             warning = f'the backup lacked versions of the key "{name}" that are gone now: {lost}'
             return Response(warnings=[warning])
         return None

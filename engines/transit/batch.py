@@ -17,9 +17,9 @@ Item = Mapping[str, Any]
 Work = Callable[[Item], dict[str, Any]]
 """Returns the result of one item, or raises InvalidRequest."""
 Thread = Callable[..., Awaitable[Any]]
-"""Runs slow work beside the event loop: see ``framework/offload.py``."""
+"""Runs slow work in a thread, off the event loop. See ``framework/offload.py``."""
 
-_TURN = 0.005  # seconds, before other requests get a turn
+_TURN = 0.005  # Yield to other requests after this long.
 _BATCH = Wire("slice", {"type": "array", "items": {"type": "object"}}, LIST.parse, lambda: None)
 
 
@@ -41,20 +41,20 @@ NO_SIGNATURE_CONTEXT = "Ed25519 keys sign without a context (RFC 8032)"
 
 
 def text(item: Item, name: str) -> str:
-    """A text field of an item; empty if it is missing. Raises InvalidRequest if the value cannot be converted to
-    text."""
+    """Return a string field of a batch item, or "" if it is missing. Raises InvalidRequest if it is not convertible."""
     value = item.get(name, "")
     return value if type(value) is str else _parse(STRING, name, value)
 
 
 def number(item: Item, name: str, wire: Wire) -> Any:
-    """Like ``text``, for a field of another type."""
+    """Return a field of a batch item parsed as ``wire``, or its zero value if missing. Raises InvalidRequest."""
     return _parse(wire, name, item.get(name))
 
 
 def input_of(item: Item, problem: str = "missing input") -> bytes:
-    """The data of an item that is to be signed, verified or authenticated. Raises InvalidRequest, with ``problem`` if
-    there is no data."""
+    """Return the decoded ``input`` of a batch item. Raises InvalidRequest with the message ``problem`` if it is
+    missing.
+    """
     if item.get(SIGNATURE_CONTEXT):
         raise InvalidRequest(f"{SIGNATURE_CONTEXT} is not supported: {NO_SIGNATURE_CONTEXT}")
     if "input" not in item:
@@ -70,7 +70,7 @@ def _parse(wire: Wire, name: str, value: Any) -> Any:
 
 
 def check(items: list[Any]) -> None:
-    """Raises InvalidRequest if this is not a valid batch."""
+    """Raise InvalidRequest unless ``items`` is a non-empty list of objects."""
     if not items:
         raise InvalidRequest("missing batch input to process")
     for index, item in enumerate(items):
@@ -79,7 +79,7 @@ def check(items: list[Any]) -> None:
 
 
 def require(items: list[Any], name: str, problem: str) -> None:
-    """Raises InvalidRequest if this is not a valid batch, or if an item lacks the field ``name``."""
+    """Raise InvalidRequest if the batch is invalid, or if an item lacks the field ``name``."""
     check(items)
     for index, item in enumerate(items):
         if name not in item:
@@ -94,11 +94,11 @@ async def answer(
     failure: Item | None = None,
     thread: Thread | None = None,
 ) -> Response:
-    """Call ``work`` for each item, and return the results, each with the ``reference`` of its item. Raises
-    InvalidRequest if the batch is invalid.
+    """Call ``work`` for each item, and return a response with the results, each with its item's ``reference``.
 
-    ``code`` is the status if only some items fail; if all fail, it is 400. With None, the status is always 200.
-    ``failure`` is added to the result of an item that fails. ``thread`` runs the work if it is slow.
+    ``code`` is the HTTP status if only some items fail; if all fail, it is 400. With None, the status is always 200.
+    ``failure`` is merged into the result of a failed item. If ``thread`` is given, it runs the work off the event loop.
+    Raises InvalidRequest if the batch is invalid.
     """
     check(items)
     results: list[dict[str, Any]] = []
@@ -121,9 +121,9 @@ async def answer(
 
 
 def _results(items: Iterator[Item], work: Work, failure: Item) -> list[dict[str, Any]]:
-    """The results of the next items, as many as fit into a turn."""
+    """Process items until the time slice is used up, and return their results."""
     results = []
-    end = perf_counter() + _TURN
+    deadline = perf_counter() + _TURN
     for item in items:
         try:
             result = work(item)
@@ -132,6 +132,6 @@ def _results(items: Iterator[Item], work: Work, failure: Item) -> list[dict[str,
         reference = item.get("reference", "")
         result["reference"] = reference if type(reference) is str else str(reference)
         results.append(result)
-        if perf_counter() > end:
+        if perf_counter() > deadline:
             break
     return results

@@ -20,7 +20,7 @@ from .named_key import Key, PrivateKey, Version
 from .store import KeyName, Keys
 
 LONGEST_CHAIN = 1 << 18
-"""In characters. A chain of a dozen certificates has an eighth of that."""
+"""Maximum length of a PEM chain in characters: about eight times that of a dozen certificates."""
 _DAMAGED = (TypeError, KeyError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
 """What ``cryptography`` raises for extensions that it cannot read, besides ValueError."""
 
@@ -58,12 +58,15 @@ class CertificateRoutes(Keys):
         if problem := _misfit(chain, version):
             raise InvalidRequest(f"failed to persist certificate chain: {problem}")
         number = p.version or key.latest_version
-        certified = replace(version, certificates=tuple(each.public_bytes(Encoding.DER) for each in chain))
+        certified = replace(
+            version, certificates=tuple(certificate.public_bytes(Encoding.DER) for certificate in chain)
+        )
         self.save(req.storage, key.changed(versions={**key.versions, number: certified}))
         chain_text = dict.fromkeys(("certificate_chain", "certificate-chain"), p.certificate_chain)  # OpenBao, Vault
         return {"name": p.name, "type": key.type.name, **chain_text}
 
     async def _pair(self, req: Request, name: str) -> Key:
+        """Return the key ``name``. Raises InvalidRequest unless it exists, can sign and is not derived."""
         key = await self.need(req.storage, name, f"key with provided name '{name}' not found")
         if not key.type.signs:
             raise InvalidRequest(f"key type '{key.type.name}' does not support signing")
@@ -72,10 +75,11 @@ class CertificateRoutes(Keys):
         return key
 
 
-def _version(key: Key, p: CsrParams | ChainParams, failed: str) -> Version:
+def _version(key: Key, p: CsrParams | ChainParams, error_prefix: str) -> Version:
+    """Return the requested key version, by default the latest. Raises InvalidRequest if it is missing or too old."""
     number = p.version if "version" in p.given else key.latest_version
     if number not in key.versions or number < key.min_decryption_version:
-        raise InvalidRequest(f"{failed}: no such key version")
+        raise InvalidRequest(f"{error_prefix}: no such key version")
     return key.versions[number]
 
 
@@ -87,6 +91,7 @@ def _template(text: str) -> x509.CertificateSigningRequest:
 
 
 def _request(key: PrivateKey, template: x509.CertificateSigningRequest | None) -> x509.CertificateSigningRequest:
+    """Create a CSR signed with ``key``, copying the subject and extensions from ``template`` if there is one."""
     builder = x509.CertificateSigningRequestBuilder()
     if template is None:
         builder = builder.subject_name(x509.Name([]))
@@ -121,7 +126,7 @@ def _chain(text: str) -> list[x509.Certificate]:
 
 
 def _misfit(chain: list[x509.Certificate], version: Version) -> str:
-    """Why the chain does not fit this version of the key; empty if it does."""
+    """Return why ``chain`` is not valid for this key version, or an empty string if it is."""
     leaf, last = chain[0], chain[-1]
     if _for_issuers(leaf):
         return "certificate in the first element is not a valid leaf certificate"

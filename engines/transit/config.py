@@ -15,7 +15,7 @@ from .keytypes import EXTERNAL
 from .named_key import Key
 from .store import CACHE, SETTINGS, KeyName, Keys
 
-_FEWEST = 10  # keys in a cache with a limit
+_FEWEST = 10  # Number of keys.
 
 
 class KeySettings(KeyName, fields_of=Key):
@@ -70,7 +70,7 @@ class ConfigRoutes(Keys):
 
 
 def _changes(key: Key, p: KeySettings) -> tuple[dict[str, Any], list[str]]:
-    """The settings that a request changes, and warnings about them. Raises InvalidRequest."""
+    """Return the key settings that the request changes, and warnings. Raises InvalidRequest if a value is invalid."""
     warnings, changes = [], {}
     for name in p.given & KeySettings.specs.keys() - {"name"}:
         value = getattr(p, name)
@@ -84,11 +84,11 @@ def _changes(key: Key, p: KeySettings) -> tuple[dict[str, Any], list[str]]:
         if value != getattr(key, name):
             changes[name] = value
     for name in ("min_decryption_version", "min_encryption_version"):
-        shown, value = name.replace("_", " "), changes.get(name, 0)
+        label, value = name.replace("_", " "), changes.get(name, 0)
         if value < 0:
-            raise InvalidRequest(f"{shown} cannot be negative")
+            raise InvalidRequest(f"{label} cannot be negative")
         if value > key.latest_version:
-            raise InvalidRequest(f"cannot set {shown} of {value}, latest key version is {key.latest_version}")
+            raise InvalidRequest(f"cannot set {label} of {value}, latest key version is {key.latest_version}")
     if changes.get("auto_rotate_period") and key.type is EXTERNAL:
         raise InvalidRequest("auto rotate period must be disabled on external keys")
     if 0 < changes.get("auto_rotate_period", 0) < SHORTEST_PERIOD:
@@ -97,7 +97,7 @@ def _changes(key: Key, p: KeySettings) -> tuple[dict[str, Any], list[str]]:
 
 
 def _check(key: Key) -> None:
-    """Raises InvalidRequest if the minimum versions of a key contradict each other."""
+    """Raise InvalidRequest if the minimum versions of a key contradict each other."""
     decryption, encryption = key.min_decryption_version, key.min_encryption_version
     if encryption and encryption < decryption:
         raise InvalidRequest(

@@ -1,7 +1,7 @@
 """Encrypts and decrypts bytes with a version of a key.
 
-The result is the nonce, the ciphertext and the tag, concatenated, or a block of RSA (RFC 8017): OAEP with SHA-256, or
-the older PKCS #1 v1.5 for programs that have no other.
+The result is the concatenated nonce, ciphertext and tag, or an RSA block (RFC 8017): OAEP with SHA-256, or the older
+PKCS #1 v1.5 for clients that support nothing else.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ...framework.errors import InvalidRequest
 from .keytypes import EXTERNAL
 from .named_key import Key, Version
 
-_DERIVED_KEPT = 64  # contexts for each version of a key
+_DERIVED_KEPT = 64  # Cached contexts per key version.
 
 
 class Aead(Protocol):
@@ -65,17 +65,22 @@ _CIPHERS: dict[str, tuple[Callable[[bytes], Aead], int]] = {
 
 
 class Sealer(Protocol):
-    """``associated_data`` is authenticated together with the data; None if there is none."""
+    """Encrypts (``seal``) and decrypts (``open``) with one key version. ``associated_data`` is None if there is
+    none.
+    """
 
     def seal(self, data: bytes, associated_data: bytes | None) -> bytes: ...
 
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
-        """Raises InvalidRequest if the data was not encrypted with this key."""
+        """Decrypt ``sealed``. Raises InvalidRequest if it was not encrypted with this key."""
         ...
 
 
 class Symmetric:
-    """With a ``nonce_key``, the nonce is computed from the data (convergent encryption). Otherwise it is random."""
+    """An AEAD cipher that prepends the nonce to the ciphertext.
+
+    With a ``nonce_key``, the nonce is derived from the plaintext (convergent encryption). Otherwise it is random.
+    """
 
     __slots__ = ("_nonce_key", "decrypt", "encrypt", "nonce_size")
 
@@ -101,14 +106,17 @@ class Symmetric:
 
 
 class _Derived(Symmetric):
-    """The cipher for a context. A key can be imported into several servers, which derive from it in either way, so it
-    also decrypts what was encrypted in the other way."""
+    """The cipher for one context of a derived key.
+
+    The same key can be imported into several servers that use different KDFs, so decryption falls back to the other
+    KDF.
+    """
 
     __slots__ = ("_context", "_version")
 
     def __init__(self, version: Version, context: bytes) -> None:
         super().__init__(version.type.name, version.derive(context, version.type.size), b"")
-        self._version, self._context = ref(version), context  # the version keeps this object
+        self._version, self._context = ref(version), context  # Weak, because the version caches this object.
 
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
         try:
@@ -128,16 +136,16 @@ _PADDINGS: dict[str, AsymmetricPadding] = {
 
 
 class _Rsa:
-    """``open`` takes milliseconds."""
+    """RSA encryption with OAEP or PKCS #1 v1.5 padding. Decryption takes milliseconds."""
 
     __slots__ = ("_name", "_padding", "_version")
 
     def __init__(self, version: Version, padding: str) -> None:
         self._version, self._name = version, version.type.name
-        found = _PADDINGS.get(padding)
-        if found is None:
+        scheme = _PADDINGS.get(padding)
+        if scheme is None:
             raise InvalidRequest(f"unknown padding scheme: {padding[:64]}. Use oaep or pkcs1v15")
-        self._padding = found
+        self._padding = scheme
 
     def seal(self, data: bytes, associated_data: bytes | None) -> bytes:
         self._check(associated_data)
@@ -164,24 +172,26 @@ class _Rsa:
 
 
 def _without_pkcs1v15(key: RSAPrivateKey, sealed: bytes) -> bytes:
-    """Decrypt, and raise ValueError if the padding is wrong. OpenSSL would return random bytes, which somebody could
-    take for the plaintext, and store. Only for clients that may decrypt: others could calculate plaintexts from many
-    such errors."""
+    """Decrypt RSA PKCS #1 v1.5, and raise ValueError if the padding is invalid.
+
+    OpenSSL would return random bytes instead (implicit rejection), which a client could mistake for the plaintext and
+    store. Use this only for clients that may decrypt: to others, the errors would be a padding oracle.
+    """
     from Crypto.Cipher import PKCS1_v1_5
     from Crypto.PublicKey import RSA
 
     numbers = key.private_numbers()
     public = numbers.public_numbers
-    same = RSA.construct((public.n, public.e, numbers.d, numbers.p, numbers.q), consistency_check=False)
-    wrong = urandom(16)  # with None, old releases return an empty text
-    found: bytes = PKCS1_v1_5.new(same).decrypt(sealed, wrong)
-    if found == wrong:
+    rsa_key = RSA.construct((public.n, public.e, numbers.d, numbers.p, numbers.q), consistency_check=False)
+    sentinel = urandom(16)  # With None, old library releases return empty bytes.
+    plaintext: bytes = PKCS1_v1_5.new(rsa_key).decrypt(sealed, sentinel)
+    if plaintext == sentinel:
         raise ValueError("wrong padding")
-    return found
+    return plaintext
 
 
 class _External:
-    """A symmetric key outside the server."""
+    """A cipher that delegates to a symmetric external key."""
 
     __slots__ = ("_version",)
 
@@ -196,10 +206,10 @@ class _External:
 
 
 def sealer(key: Key, version: Version, context: bytes, padding: str = "") -> Sealer:
-    """The cipher for a version of a key. ``padding`` only affects RSA keys. Raises InvalidRequest.
+    """Return the cipher for a key version. ``padding`` only affects RSA keys. Raises InvalidRequest.
 
-    Ciphers are cached with the version, for derived keys by context, because a derivation takes longer than an
-    encryption. Those that only refer to the version are not.
+    Symmetric ciphers are cached on the version, by context for derived keys, because derivation takes longer than
+    encryption. RSA and external ciphers only refer to the version, and are not cached.
     """
     if version.type is EXTERNAL:
         return _External(version)
@@ -207,15 +217,15 @@ def sealer(key: Key, version: Version, context: bytes, padding: str = "") -> Sea
         raise InvalidRequest(f'external key "{version.external}" is an EC key, so it does not encrypt')
     if version.type.family:
         return _Rsa(version, padding)
-    kept: dict[bytes, Sealer] = version.kept
+    cache: dict[bytes, Sealer] = version.kept
     if not key.derived:
         context = b""
-    found = kept.get(context)
-    if found is None:
-        if len(kept) >= _DERIVED_KEPT:
-            kept.clear()
-        found = kept[context] = _sealer(key, version, context)
-    return found
+    cipher = cache.get(context)
+    if cipher is None:
+        if len(cache) >= _DERIVED_KEPT:
+            cache.clear()
+        cipher = cache[context] = _sealer(key, version, context)
+    return cipher
 
 
 def _sealer(key: Key, version: Version, context: bytes) -> Sealer:

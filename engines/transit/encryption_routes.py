@@ -1,5 +1,7 @@
-"""``encrypt/``, ``decrypt/``, ``rewrap/`` and ``datakey/``. They store nothing, except when ``encrypt/`` creates a key,
-so standbys answer them too."""
+"""``encrypt/``, ``decrypt/``, ``rewrap/`` and ``datakey/``.
+
+These routes write nothing, except when ``encrypt/`` creates a key, so standby nodes serve them too.
+"""
 
 from __future__ import annotations
 
@@ -81,8 +83,8 @@ class CipherRoutes(KeyRoutes):
         if key is NOT_ASKED:
             key = await self.find(req.storage, p.name)
         if p.batch_input is not None:
-            if key is not None and (answer := await batch_fast_path.encrypt(key, p.batch_input)):
-                return answer
+            if key is not None and (data := await batch_fast_path.encrypt(key, p.batch_input)):
+                return data
             batch.require(p.batch_input, "plaintext", _NO_PLAINTEXT)
             derived = _have_contexts(p.batch_input)
             key = await opened(key or await self._upsert(req, p, derived=derived), self.context.system)
@@ -96,6 +98,7 @@ class CipherRoutes(KeyRoutes):
         return _padded(await self._encrypt(key, decode(p.plaintext), p), key, p.padding_scheme)
 
     async def existing(self, req: Request, p: KeyName) -> Key | None:
+        """Look up the key for the existence check of ``encrypt/``, which decides between create and update."""
         return await self.find(req.storage, p.name)
 
     @update("decrypt/{name}", writes=False)
@@ -105,8 +108,8 @@ class CipherRoutes(KeyRoutes):
             raise InvalidRequest(_NO_CIPHERTEXT)
         key = await opened(await self.need(req.storage, p.name), self.context.system)
         if p.batch_input is not None:
-            if answer := await batch_fast_path.decrypt(key, p.batch_input):
-                return answer
+            if data := await batch_fast_path.decrypt(key, p.batch_input):
+                return data
             batch.require(p.batch_input, "ciphertext", _NO_CIPHERTEXT)
             return await batch.answer(
                 p.batch_input, partial(_decrypt_item, key), code=p.partial_failure_response_code,
@@ -131,8 +134,8 @@ class CipherRoutes(KeyRoutes):
         if _OLD_PADDING in paddings and _may_be_rsa(key):
             await _check_may_decrypt(req, p.name)
         if p.batch_input is not None:
-            away = thread(key.type) if key.type.slow else None
-            return await batch.answer(p.batch_input, partial(_rewrap_item, key), thread=away)
+            runner = thread(key.type) if key.type.slow else None
+            return await batch.answer(p.batch_input, partial(_rewrap_item, key), thread=runner)
         arguments = (
             key, p.ciphertext, p.context, p.key_version, p.decrypt_padding_scheme, p.encrypt_padding_scheme,
         )  # fmt: skip
@@ -148,19 +151,20 @@ class CipherRoutes(KeyRoutes):
             raise InvalidRequest("invalid bit length")
         key = await self.need(req.storage, p.name)
         decode(p.context, BAD_CONTEXT)
-        made = secrets.token_bytes(p.bits // 8)
-        told = await self._encrypt(key, made, p)
-        result = {**told, "plaintext": b64encode_as_string(made)} if p.plaintext == "plaintext" else told
+        data_key = secrets.token_bytes(p.bits // 8)
+        encrypted = await self._encrypt(key, data_key, p)
+        result = {**encrypted, "plaintext": b64encode_as_string(data_key)} if p.plaintext == "plaintext" else encrypted
         return _padded(result, key, p.padding_scheme)
 
     async def _encrypt(self, key: Key, plaintext: bytes, p: Encrypt | DataKey) -> dict[str, Any]:
         arguments = plaintext, p.context, p.associated_data, p.key_version, p.padding_scheme
         if key.type is not EXTERNAL:
             return encrypt(key, *arguments)
-        answer: dict[str, Any] = await thread(key.type)(encrypt, await opened(key, self.context.system), *arguments)
-        return answer
+        result: dict[str, Any] = await thread(key.type)(encrypt, await opened(key, self.context.system), *arguments)
+        return result
 
     async def _upsert(self, req: Request, p: Encrypt, *, derived: bool) -> Key:
+        """Create the missing key for an encrypt request. Raises InvalidRequest if ``disable_upsert`` is set."""
         if (await self.settings(req.storage)).get("disable_upsert"):
             raise InvalidRequest("encryption key not found")
         type_ = key_type(p.type)
@@ -169,13 +173,13 @@ class CipherRoutes(KeyRoutes):
         if p.convergent_encryption and not derived:
             raise InvalidRequest("convergent encryption requires derivation to be enabled, so context is required")
 
-        async def make(storage: View) -> Key:
-            found = await self.find(storage, p.name)
-            return found or await self.create(
+        async def find_or_create(storage: View) -> Key:
+            key = await self.find(storage, p.name)
+            return key or await self.create(
                 storage, p.name, type_, derived=derived, convergent_encryption=p.convergent_encryption
             )
 
-        return await self.transact(make)
+        return await self.transact(find_or_create)
 
 
 def _may_be_rsa(key: Key) -> bool:
@@ -190,8 +194,11 @@ def _padded(result: dict[str, Any], key: Key, padding: str) -> Response | dict[s
 
 
 async def _check_may_decrypt(req: Request, name: str) -> None:
-    """Raises PermissionDenied. With the older padding, errors tell whether a ciphertext is valid. From many of them, a
-    client could calculate the plaintext of any ciphertext (Bleichenbacher's attack)."""
+    """Raise PermissionDenied unless the client may also call ``decrypt/`` with this key.
+
+    With PKCS #1 v1.5, errors reveal whether a ciphertext's padding is valid. From many such errors, a client could
+    recover the plaintext of any ciphertext (Bleichenbacher's attack).
+    """
     try:
         await req.further().ask("update", f"decrypt/{name}", handler=nothing)
     except PermissionDenied as error:
@@ -200,7 +207,7 @@ async def _check_may_decrypt(req: Request, name: str) -> None:
 
 
 def _have_contexts(items: list[Any]) -> bool:
-    """Whether all items have a context. Raises InvalidRequest if only some do."""
+    """Return whether all batch items have a context. Raises InvalidRequest if only some do."""
     contexts = {bool(item.get("context")) for item in items}
     if len(contexts) > 1:
         raise InvalidRequest("context should be set either in all the request blocks or in none")
@@ -208,14 +215,16 @@ def _have_contexts(items: list[Any]) -> bool:
 
 
 def encrypt(
-    key: Key, plaintext: bytes, context: str, associated_data: str, asked: int, padding: str = ""
+    key: Key, plaintext: bytes, context: str, associated_data: str, requested_version: int, padding: str = ""
 ) -> dict[str, Any]:
-    """Encrypt ``plaintext``, and return the ciphertext and the version of the key that was used. ``context`` and
-    ``associated_data`` are base64. ``asked`` is a version, or 0 for the latest. Raises InvalidRequest."""
+    """Encrypt ``plaintext``, and return the ciphertext and the key version that was used. Raises InvalidRequest.
+
+    ``context`` and ``associated_data`` are base64. ``requested_version`` is 0 for the latest version.
+    """
     if not key.type.encrypts:
         raise InvalidRequest(f"message encryption not supported for key type {key.type.name}")
     key.check_usable()
-    number = key.version_for(asked, "encryption")
+    number = key.version_for(requested_version, "encryption")
     sealed = sealer(key, key.versions[number], decode(context) if context else b"", padding).seal(
         plaintext, decode(associated_data) if associated_data else None
     )
@@ -236,9 +245,11 @@ def decrypt(key: Key, ciphertext: str, context: str, associated_data: str, paddi
     )
 
 
-def rewrap(key: Key, ciphertext: str, context: str, asked: int, old: str = "", new: str = "") -> dict[str, Any]:
-    """``old`` and ``new`` are the paddings of an RSA key."""
-    return encrypt(key, decrypt(key, ciphertext, context, "", old), context, "", asked, new)
+def rewrap(
+    key: Key, ciphertext: str, context: str, requested_version: int, old_padding: str = "", new_padding: str = ""
+) -> dict[str, Any]:
+    """Decrypt ``ciphertext`` and encrypt it again with ``requested_version``. The paddings apply to RSA keys."""
+    return encrypt(key, decrypt(key, ciphertext, context, "", old_padding), context, "", requested_version, new_padding)
 
 
 def _encrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
@@ -255,6 +266,6 @@ def _decrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
 
 
 def _rewrap_item(key: Key, item: batch.Item) -> dict[str, Any]:
-    asked = batch.number(item, "key_version", INT)
+    requested_version = batch.number(item, "key_version", INT)
     paddings = batch.text(item, "decrypt_padding_scheme"), batch.text(item, "encrypt_padding_scheme")
-    return rewrap(key, batch.text(item, "ciphertext"), batch.text(item, "context"), asked, *paddings)
+    return rewrap(key, batch.text(item, "ciphertext"), batch.text(item, "context"), requested_version, *paddings)

@@ -86,9 +86,14 @@ class ExportRoutes(Keys):
 
 
 def _chosen(key: Key, version: str) -> dict[int, Version]:
-    """The versions that a request selects. Raises InvalidRequest."""
+    """Return the key versions that ``version`` selects: a number, ``latest``, or empty for all that can decrypt.
+
+    Raises InvalidRequest if the version is invalid, missing or too old.
+    """
     if not version:
-        return {number: each for number, each in key.versions.items() if number >= key.min_decryption_version}
+        return {
+            number: key_version for number, key_version in key.versions.items() if number >= key.min_decryption_version
+        }
     if version == "latest":
         return {key.latest_version: key.latest}
     try:

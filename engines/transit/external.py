@@ -1,4 +1,4 @@
-"""Keys outside the server. See ``sys/external-keys``.
+"""External keys, whose material stays in a KMS or HSM. See ``sys/external-keys``.
 
 Each version of such a key has a reference instead of key material, and the type of its public key.
 """
@@ -17,7 +17,7 @@ from .named_key import Key, Version
 
 
 def thread(kind: KeyType) -> Thread:
-    """How to run slow operations with such a key beside the event loop."""
+    """Return the function that runs slow operations of this key type in a thread. External keys have their own pool."""
     return outside if kind is EXTERNAL else run_in_thread
 
 
@@ -32,18 +32,19 @@ async def look_up(system: System, reference: str) -> tuple[KeyType, bytes]:
 
 
 async def opened(key: Key, system: System | None) -> Key:
-    """Return ``key`` so that it can use its external keys, if it has any.
+    """Return ``key`` with its external key references resolved. Other keys are returned unchanged.
 
     This is done for each request, because permissions and settings may have changed.
     """
     if key.type is not EXTERNAL:
         return key
     assert system is not None
-    return key.changed(versions={number: await _open(each, system) for number, each in key.versions.items()})
+    return key.changed(versions={number: await _open(version, system) for number, version in key.versions.items()})
 
 
 async def _open(version: Version, system: System) -> Version:
+    """Attach the external key to ``version``, or the error to raise if that version is used."""
     try:
         return replace(version, outside=await system.external_key(version.external))
-    except InvalidRequest as problem:  # the request may need another version
+    except InvalidRequest as problem:  # Deferred, because the request may use another version.
         return replace(version, outside=problem)

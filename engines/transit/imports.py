@@ -71,7 +71,7 @@ class ImportRoutes(Keys):
         self._wrapping_key = Memo(
             lambda _, raw: cast(RSAPrivateKey, load_der_private_key(raw, None, unsafe_skip_rsa_key_validation=True)), 1
         )
-        self._created: asyncio.Task[bytes] | None = None  # the wrapping key
+        self._created: asyncio.Task[bytes] | None = None
 
     @read("wrapping_key", writes=True)
     async def read_wrapping_key(self, req: Request, p: NoParams) -> dict[str, Any]:
@@ -131,15 +131,15 @@ class ImportRoutes(Keys):
                 if key.type.family
                 else "provided type does not support public_key import"
             )
-        present = key.versions.get(p.version)
-        if present is None:
+        existing_version = key.versions.get(p.version)
+        if existing_version is None:
             raise InvalidRequest("no such key version")
         if not key.type.family:
             raise InvalidRequest("provided type does not support importing key versions")
-        if present.material:
+        if existing_version.material:
             raise InvalidRequest("private key imported, key version cannot be updated")
         version = await self._version(req.storage, p, key.type)
-        if version.public_text != present.public_text:
+        if version.public_text != existing_version.public_text:
             raise InvalidRequest("cannot import key, key pair does not match")
         return self._complete(req.storage, key, p.version, version.material)
 
@@ -154,8 +154,10 @@ class ImportRoutes(Keys):
         if "ciphertext" in p.given:
             padding = key_wrapping.oaep(p.hash_function)
             wrapped = decode(p.ciphertext)
-            own = await self._own(storage)
-            material = await run_in_thread(lambda: private_material(type_, key_wrapping.unwrap(wrapped, own, padding)))
+            wrapping_key = await self._own(storage)
+            material = await run_in_thread(
+                lambda: private_material(type_, key_wrapping.unwrap(wrapped, wrapping_key, padding))
+            )
         elif not type_.family:
             raise InvalidRequest("provided type does not support public_key import")
         else:
@@ -163,9 +165,9 @@ class ImportRoutes(Keys):
         return self.version(type_, material, public)
 
     async def _own(self, storage: View) -> RSAPrivateKey:
-        """The mount's wrapping key. It is created when it is first needed, which takes seconds.
+        """Return the mount's wrapping key, generating it on first use, which takes seconds.
 
-        Clients that give up waiting ask again. They then get the key that is already being created.
+        If a client times out and retries, it waits for the generation that is already in progress.
         """
         raw = await storage.get(WRAPPING_KEY)
         if raw is None:

@@ -62,7 +62,7 @@ class AgreementRoutes(Keys):
 
 
 def _agreed(base: Version, peer_text: str) -> bytes:
-    """The secret shared with the peer. Raises InvalidRequest."""
+    """Compute the ECDH shared secret with the peer's PEM public key. Raises InvalidRequest if the keys do not match."""
     if base.type.family != "ecdsa":
         raise InvalidRequest(f"base key type {base.type.name} does not support key agreement")
     private = base.private

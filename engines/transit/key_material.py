@@ -58,26 +58,27 @@ def public_material(type_: KeyType, pem: str) -> bytes:
 
 
 def check_size(type_: KeyType, length: int) -> None:
-    """Raises InvalidRequest if a symmetric key of this type cannot have this length."""
+    """Raise InvalidRequest if a symmetric key of this type cannot be ``length`` bytes long."""
     if length not in ((type_.size,) if type_.size else HMAC_SIZES):
         raise InvalidRequest(f"invalid key size {length} bytes for key type {type_.name}")
 
 
 def check_pair(type_: KeyType, public: Any) -> None:
-    """Raises InvalidRequest if a public key is not of this type."""
+    """Raise InvalidRequest if the public key is not of this key type."""
     if (label := pair_label(public)) != type_.label:
         raise InvalidRequest(f"invalid key type: expected {type_.label}, got {label}")
 
 
 def exported(version: Version, kind: str, format_: str) -> str:
-    """Export a version as ``kind`` (``encryption-key``, ``certificate-chain``, ...) in one of FORMATS.
+    """Export a key version as ``kind`` (``encryption-key``, ``certificate-chain``, ...) in one of ``FORMATS``.
 
-    The result is empty if the private key is not here. Raises InvalidRequest if the version has no such key or format.
+    A private key export is empty if only the public key was imported. Raises InvalidRequest if the version does not
+    support the kind or format.
     """
     if kind == "certificate-chain":
         if not version.certificates:
             raise InvalidRequest("selected key version does not have a certificate chain imported")
-        chain = (x509.load_der_x509_certificate(each).public_bytes(Encoding.PEM) for each in version.certificates)
+        chain = (x509.load_der_x509_certificate(der).public_bytes(Encoding.PEM) for der in version.certificates)
         return b"".join(chain).decode().strip()
     family = version.type.family
     if kind == "public-key" and not family:
@@ -90,10 +91,10 @@ def exported(version: Version, kind: str, format_: str) -> str:
         name = family.removesuffix("dsa")
         raise InvalidRequest(f"unknown key format for {name} key; supported values are ``, `der`, or `pem`")
     if kind == "public-key":
-        shown = _public(version.public, format_)
+        encoded = _public(version.public, format_)
     else:
-        shown = _private(version.private, format_) if version.material else ""
-    return shown if family == "rsa" else shown.strip()  # in the original, only RSA keys in PEM end with a newline
+        encoded = _private(version.private, format_) if version.material else ""
+    return encoded if family == "rsa" else encoded.strip()  # As in Vault, only PEM RSA keys end with a newline.
 
 
 def _public(key: PublicKey, format_: str) -> str:

@@ -29,7 +29,7 @@ _TRANSPORT_BYTES = 32
 
 
 def oaep(hash_name: str) -> OAEP:
-    """RSA-OAEP with this hash function (in upper or lower case) for both the label and MGF1. Raises InvalidRequest."""
+    """Return RSA-OAEP padding with this hash (case-insensitive) for both the label and MGF1. Raises InvalidRequest."""
     algorithm = _HASHES.get(hash_name.upper())
     if algorithm is None:
         raise InvalidRequest(f"unknown hash function: {hash_name[:64]}")
@@ -42,13 +42,13 @@ def wrap(key: bytes, recipient: RSAPublicKey, padding: OAEP) -> bytes:
     return recipient.encrypt(transport, padding) + aes_key_wrap_with_padding(transport, key)
 
 
-def unwrap(wrapped: bytes, own: RSAPrivateKey, padding: OAEP) -> bytes:
-    """Unwrap a key. Raises InvalidRequest. Takes tens of milliseconds, for an RSA operation with a private key."""
-    length = own.key_size // 8
+def unwrap(wrapped: bytes, wrapping_key: RSAPrivateKey, padding: OAEP) -> bytes:
+    """Unwrap a key with the RSA private key, which takes tens of milliseconds. Raises InvalidRequest on failure."""
+    length = wrapping_key.key_size // 8
     if len(wrapped) <= length:
         raise InvalidRequest("provided ciphertext is too short")
     try:
-        transport = own.decrypt(wrapped[:length], padding)
+        transport = wrapping_key.decrypt(wrapped[:length], padding)
     except ValueError:
         raise InvalidRequest("the key cannot be unwrapped: it was not wrapped for this wrapping key and hash") from None
     if len(transport) != _TRANSPORT_BYTES:

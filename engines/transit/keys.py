@@ -18,7 +18,7 @@ from .keytypes import EXTERNAL, HMAC_SIZES, KeyType, key_type
 from .named_key import BAD_CONTEXT, Key, Version
 from .store import POLICIES, KeyName, Keys
 
-SHORTEST_PERIOD = 3600  # seconds
+SHORTEST_PERIOD = 3600
 
 
 _EXTERNAL = Field("For the type external-key: the key outside the server, as CONFIG:KEY. See sys/external-keys.")
@@ -94,9 +94,9 @@ class KeyRoutes(Keys):
         if key is None:
             key = await self.create(req.storage, p.name, type_, reference=p.external_key_ref, **settings)
             return Response(data=_shown(key, p.context))
-        wanted = {"type": type_, **settings}
-        kept = [name for name, value in wanted.items() if name in p.given and getattr(key, name) != value]
-        warnings = [f"the key exists already, and keeps its {', '.join(kept)}"] if kept else []
+        requested = {"type": type_, **settings}
+        conflicts = [name for name, value in requested.items() if name in p.given and getattr(key, name) != value]
+        warnings = [f"the key exists already, and keeps its {', '.join(conflicts)}"] if conflicts else []
         return Response(data=_shown(key, p.context), warnings=warnings)
 
     @update("keys/{name}/rotate")
@@ -151,8 +151,7 @@ class KeyRoutes(Keys):
 
     @delete("keys/{name}")
     async def delete_key(self, req: Request, p: KeyName) -> None:
-        """Delete a key permanently, if its configuration allows this. What it encrypted can never be decrypted
-        again."""
+        """Delete a key permanently, if its configuration allows it. Its ciphertexts can never be decrypted again."""
         key = await self.need(req.storage, p.name, f"error deleting policy {p.name}: could not delete key; not found")
         if not key.deletion_allowed:
             raise InvalidRequest(f"error deleting policy {p.name}: deletion is not allowed for this key")
@@ -191,6 +190,7 @@ class KeyRoutes(Keys):
         return key
 
     async def _external_version(self, reference: str) -> Version:
+        """Create a key version that refers to the external key ``reference``."""
         system = self.context.system
         assert system is not None
         type_, public = await look_up(system, reference)
@@ -201,7 +201,7 @@ class KeyRoutes(Keys):
         key = await self.find(storage, id)
         if key is None or not 0 < key.rotates <= (now := self.clock.time()):
             return
-        if key.soft_deleted or (key.imported_key and not key.allow_rotation):  # this may have changed by the next time
+        if key.soft_deleted or (key.imported_key and not key.allow_rotation):  # Check again after the next period.
             self.schedule(storage, key, now + key.auto_rotate_period)
         else:
             await self.rotate(storage, key)
@@ -219,5 +219,5 @@ class KeyRoutes(Keys):
 
 
 def _shown(key: Key, context: str) -> dict[str, Any]:
-    """``context`` is base64."""
+    """Return the response data for a key. ``context`` (base64) selects the public key of a derived key."""
     return key.describe(decode(context, BAD_CONTEXT))

@@ -16,13 +16,14 @@ from ...framework.records import dataclass
 
 @dataclass(frozen=True, slots=True)
 class KeyType:
-    """A type of key. ``size`` is the length of a symmetric key in bytes; 0 if it can be chosen (hmac), or for key
-    pairs.
+    """A transit key type and its capabilities.
 
-    generate  creates a key with the given number of bytes; for pairs, the private key as PKCS #8 (RFC 5958) in DER
-    family    of key pairs: ``rsa``, ``ecdsa`` or ``ed25519``; else empty
-    label     of key pairs: the name of the type in the answer for each version
-    slow      a new key takes so long that it must not be generated on the event loop
+    ``size`` is the length of a symmetric key in bytes, or 0 for key pairs and for HMAC keys, whose length can be
+    chosen. ``generate`` creates key material of the given length; for key pairs, it returns the private key as PKCS #8
+    DER (RFC 5958).
+
+    Only key pairs have a ``family`` (``rsa``, ``ecdsa`` or ``ed25519``) and a ``label``, the type name that responses
+    show for each version. ``slow`` means that generation and private key operations must not run on the event loop.
     """
 
     name: str
@@ -80,7 +81,7 @@ _ALL = [
     KeyType("aes256-cmac", secrets.token_bytes, 32),
 ]  # fmt: skip
 
-KEY_TYPES = {each.name: each for each in _ALL}
+KEY_TYPES = {type_.name: type_ for type_ in _ALL}
 """The types of keys that the server generates and imports."""
 
 
@@ -89,18 +90,18 @@ def _not_here(_: int) -> bytes:
 
 
 EXTERNAL = KeyType("external-key", _not_here, encrypts=True, signs=True, slow=True)
-"""Keys outside the server. What one of them can do is known only there."""
+"""The type of external keys. Only the external system knows which operations each of them supports."""
 
 
 def key_type(name: str) -> KeyType:
-    """The type of this name. Raises InvalidRequest."""
+    """Return the key type called ``name``. Raises InvalidRequest if it is unknown."""
     if name not in KEY_TYPES:
         raise InvalidRequest(f"unknown key type {name[:64]}")
     return KEY_TYPES[name]
 
 
 def pair_type(public: object) -> KeyType:
-    """The type of a public key. Raises InvalidRequest if it is not supported."""
+    """Return the key type of a public key. Raises InvalidRequest if it is not supported."""
     label = pair_label(public)
     for type_ in _ALL:
         if type_.label == label:
@@ -109,7 +110,7 @@ def pair_type(public: object) -> KeyType:
 
 
 def pair_label(public: object) -> str:
-    """The label of the type that a public key has or would have."""
+    """Return the type label of a public key, such as ``P-256`` or ``rsa-2048``, even if the type is not supported."""
     match public:
         case ed25519.Ed25519PublicKey():
             return "ed25519"

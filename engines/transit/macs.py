@@ -29,7 +29,7 @@ _MIN_CMAC_BYTES, _MAX_CMAC_BYTES = 4, 16
 
 
 def hmac_of(key: bytes, data: bytes, hash_name: str) -> bytes:
-    """The HMAC of ``data``. Raises InvalidRequest."""
+    """Compute the HMAC of ``data``. Raises InvalidRequest if the hash algorithm is unknown."""
     name = HASHES.get(hash_name)
     if name is None:
         raise InvalidRequest(
@@ -39,7 +39,7 @@ def hmac_of(key: bytes, data: bytes, hash_name: str) -> bytes:
 
 
 def cmac_of(key: bytes, data: bytes, length: int) -> bytes:
-    """The first ``length`` bytes of the CMAC of ``data``; all 16 if ``length`` is 0. Raises InvalidRequest."""
+    """Compute the AES-CMAC of ``data``, truncated to ``length`` bytes (0 for all 16). Raises InvalidRequest."""
     length = length or _MAX_CMAC_BYTES
     if not _MIN_CMAC_BYTES <= length <= _MAX_CMAC_BYTES:
         raise InvalidRequest(f"mac_length must be between {_MIN_CMAC_BYTES} and {_MAX_CMAC_BYTES} bytes")
@@ -49,7 +49,7 @@ def cmac_of(key: bytes, data: bytes, length: int) -> bytes:
 
 
 def same(one: bytes, other: bytes) -> bool:
-    """Compare two codes in constant time."""
+    """Compare two MACs in constant time."""
     return hmac.compare_digest(one, other)
 
 
@@ -78,12 +78,14 @@ class MacRoutes(Keys):
         secret, name = key.versions[number].hmac_key, p.urlalgorithm or p.algorithm
         hmac_of(secret, b"", name)  # reject an invalid algorithm once for the whole batch
 
-        def one(data: bytes) -> dict[str, Any]:
+        def compute(data: bytes) -> dict[str, Any]:
             return {"hmac": versioned(number, hmac_of(secret, data, name))}
 
         if p.batch_input is not None:
-            return await batch.answer(p.batch_input, lambda item: one(batch.input_of(item, "missing input for HMAC")))
-        return await _single(p, "HMAC", one)
+            return await batch.answer(
+                p.batch_input, lambda item: compute(batch.input_of(item, "missing input for HMAC"))
+            )
+        return await _single(p, "HMAC", compute)
 
     @update("cmac/{name}[/{url_mac_length}]", writes=False)
     async def cmac(self, req: Request, p: Cmac) -> Response | dict[str, Any]:
@@ -92,38 +94,39 @@ class MacRoutes(Keys):
         check_cmac(key)
         secret, length = key.versions[number].material, p.url_mac_length or p.mac_length
 
-        def one(data: bytes, length: int) -> dict[str, Any]:
+        def compute(data: bytes, length: int) -> dict[str, Any]:
             return {"cmac": versioned(number, cmac_of(secret, data, length))}
 
         if p.batch_input is not None:
             return await batch.answer(
                 p.batch_input,
-                lambda item: one(batch.input_of(item, "missing input for CMAC"), item_length(item) or length),
+                lambda item: compute(batch.input_of(item, "missing input for CMAC"), item_length(item) or length),
             )
-        return await _single(p, "CMAC", partial(one, length=length))
+        return await _single(p, "CMAC", partial(compute, length=length))
 
     async def _of(self, req: Request, p: MacParams) -> tuple[Key, int]:
-        """The key, and the version to use."""
+        """Return the key and the number of the version to use. Raises InvalidRequest if either cannot be used."""
         key = await self.need(req.storage, p.name)
         key.check_usable()
         return key, key.version_for(p.key_version, "MACs")
 
 
-async def _single(p: MacParams, what: str, one: Any) -> dict[str, Any]:
+async def _single(p: MacParams, mac_name: str, compute: Any) -> dict[str, Any]:
+    """Apply ``compute`` to the input of a non-batch request, in a thread if the input is large."""
     if "input" not in p.given:
-        raise InvalidRequest(f"missing input for {what}")
+        raise InvalidRequest(f"missing input for {mac_name}")
     data = decode_input(p.input)
-    answer: dict[str, Any] = await run_in_thread(one, data) if len(data) > tools.OFF_LOOP else one(data)
-    return answer
+    result: dict[str, Any] = await run_in_thread(compute, data) if len(data) > tools.OFF_LOOP else compute(data)
+    return result
 
 
 def check_cmac(key: Key) -> None:
-    """Raises InvalidRequest if the key is not a CMAC key."""
+    """Raise InvalidRequest if the key is not a CMAC key."""
     if not key.type.name.endswith("-cmac"):
         raise InvalidRequest(f"key type {key.type.name} does not support CMAC")
 
 
 def item_length(item: batch.Item) -> int:
-    """The length of the CMAC that an item of a batch asks for; 0 if it has none. Raises InvalidRequest."""
+    """Return the ``mac_length`` of a batch item, or 0 if it has none. Raises InvalidRequest if it is not an integer."""
     length: int = batch.number(item, "mac_length", INT)
     return length

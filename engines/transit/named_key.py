@@ -49,23 +49,22 @@ CONVERGENT = 3
 """How new versions of convergent keys compute nonces: HMAC-SHA256 of the plaintext, with a derived key."""
 
 HKDF_SHA256, COUNTER_HMAC = "hkdf_sha256", "hmac-sha256-counter"
-"""How keys are derived from contexts. OpenBao uses the second way for imported keys, as this server did before."""
+"""The key derivation functions. OpenBao uses the second for imported keys, as earlier Caveau versions did."""
 
 
 @dataclass(frozen=True)
 class Version:
     """One version of a key.
 
-    material      the symmetric key, or the private key as PKCS #8 in DER; empty for an imported public key, and for a
-                  key outside the server
+    material      the symmetric key, or the private key as PKCS #8 DER; empty for public-only and external keys
     hmac_key      the key for HMACs
-    created       RFC 3339 time
-    public_bytes  the public key of an imported or external key as SubjectPublicKeyInfo in DER (RFC 5280), else empty
-    convergent    for convergent keys: how nonces are computed (``CONVERGENT``)
-    certificates  the chain in DER, starting with the certificate of the key
-    kdf           for derived keys: how keys are derived
-    external      reference to a key outside the server, see ``System.external_key``
-    outside       that key, or why it cannot be used; not stored, see ``external.opened``
+    created       the creation time in RFC 3339
+    public_bytes  the SubjectPublicKeyInfo (RFC 5280) of a public-only or external key in DER, else empty
+    convergent    for convergent keys, the version of the nonce derivation (``CONVERGENT``)
+    certificates  the certificate chain in DER, leaf first
+    kdf           for derived keys, the key derivation function
+    external      the reference to an external key, see ``System.external_key``
+    outside       that key, or the error from resolving it; not stored, see ``external.resolve_external_keys``
     """
 
     type: KeyType
@@ -98,7 +97,7 @@ class Version:
 
     @property
     def opened(self) -> ExternalKey:
-        """The key outside the server. Raises InvalidRequest if it cannot be used."""
+        """The resolved external key. Raises InvalidRequest if it cannot be used."""
         if self.outside is None or isinstance(self.outside, InvalidRequest):
             raise self.outside or InvalidRequest(f'external key "{self.external}" does not support this operation')
         return self.outside
@@ -133,11 +132,11 @@ class Version:
 
     @property
     def derived_otherwise(self) -> Version:
-        """The same version, with the other way to derive keys."""
+        """A copy of this version that uses the other key derivation function."""
         return replace(self, kdf=HKDF_SHA256 if self.kdf == COUNTER_HMAC else COUNTER_HMAC)
 
     def signer(self, context: bytes) -> Ed25519PrivateKey:
-        """The Ed25519 key derived for ``context``."""
+        """Derive the Ed25519 private key for ``context``."""
         return Ed25519PrivateKey.from_private_bytes(self.derive(context, 32))
 
     def dump(self) -> list[Any]:
@@ -150,17 +149,17 @@ class Version:
     @classmethod
     def load(cls, type_: KeyType, stored: list[Any]) -> Self:
         material, public, hmac_key = map(base64.b64decode, stored[:3])
-        created, convergent, certificates, kdf, *more = stored[3:]
-        external = more[0] if more else ""
-        for later in more[1:]:  # as in ``from_stored``
-            check_known(later)
+        created, convergent, certificates, kdf, *optional = stored[3:]
+        external = optional[0] if optional else ""
+        for unknown_field in optional[1:]:  # as in ``from_stored``
+            check_known(unknown_field)
         chain = tuple(map(base64.b64decode, certificates))
         if external and public:
             type_ = pair_type(load_der_public_key(public))
         return cls(type_, material, hmac_key, created, public, convergent, chain, kdf, external)
 
     def describe(self, context: bytes = b"", *, derived: bool = False) -> Any:
-        """The version, as in answers that show its key. ``context`` selects the public key of a derived key pair."""
+        """Return this version's entry in the response data of its key. ``context`` selects the derived public key."""
         if self.external:
             return self.external
         if not self.type.family:
@@ -169,7 +168,7 @@ class Version:
         if derived and context:
             public = public_text(self.signer(context).public_key())
         chain = "".join(
-            x509.load_der_x509_certificate(each).public_bytes(Encoding.PEM).decode() for each in self.certificates
+            x509.load_der_x509_certificate(der).public_bytes(Encoding.PEM).decode() for der in self.certificates
         )
         return {
             "certificate_chain": chain.rstrip("\n"), "creation_time": self.created, "name": self.type.label,
@@ -226,54 +225,53 @@ class Key:
         return parse_rfc3339(self.latest.created) + self.auto_rotate_period if self.auto_rotate_period else 0.0
 
     def with_version(self, version: Version, *, imported: bool = False) -> Key:
-        """Return a copy with one more version, which becomes the latest. A key counts as imported until a version is
-        generated here."""
+        """Return a copy with ``version`` added as the latest. ``imported`` becomes the key's ``imported_key`` flag."""
         number = self.latest_version + 1
         version = replace(version, kdf=self.latest.kdf)
         versions = {**self.versions, number: version}
         size = len(version.material) if self.key_size else 0
         return self.changed(versions=versions, latest_version=number, imported_key=imported, key_size=size)
 
-    def version_for(self, asked: int, purpose: str) -> int:
-        """Return the version for new ciphertexts or signatures: ``asked``, or the latest if that is 0. Raises
-        InvalidRequest. ``purpose`` is used in messages."""
-        if not asked:
+    def version_for(self, requested: int, purpose: str) -> int:
+        """Return the version number for new ciphertexts or signatures: ``requested``, or the latest if that is 0.
+
+        Raises InvalidRequest, with ``purpose`` in the message, if that version may not be used.
+        """
+        if not requested:
             return self.latest_version
-        if asked > self.latest_version:
+        if requested > self.latest_version:
             raise InvalidRequest(f"requested version for {purpose} is higher than the latest key version")
-        if asked < 0:
+        if requested < 0:
             raise InvalidRequest(f"requested version for {purpose} is negative")
-        if asked < self.min_encryption_version or asked < self.min_available_version:
+        if requested < self.min_encryption_version or requested < self.min_available_version:
             raise InvalidRequest(f"requested version for {purpose} is less than the minimum encryption key version")
-        if asked < self.min_decryption_version:  # nobody could decrypt or verify the result
+        if requested < self.min_decryption_version:  # nobody could decrypt or verify the result
             raise InvalidRequest("no such key version")
-        return asked
+        return requested
 
-    def split(self, text: str, what: str) -> tuple[int, str]:
-        """Split a ciphertext, signature or HMAC (``what`` is used in messages) into the version of its key and the
-        rest.
+    def split(self, text: str, kind: str) -> tuple[int, str]:
+        """Split a ``vault:vN:...`` ciphertext, signature or MAC into its key version and payload.
 
-        Raises InvalidRequest, also for versions that may no longer be used.
+        Raises InvalidRequest, with ``kind`` in the message, if it is malformed or its version may not be used.
         """
         if text[:7] != "vault:v":
-            raise InvalidRequest(f"invalid {what}: no prefix")
+            raise InvalidRequest(f"invalid {kind}: no prefix")
         digits, colon, rest = text[7:].partition(":")
         if not colon:
-            raise InvalidRequest(f"invalid {what}: wrong number of fields")
+            raise InvalidRequest(f"invalid {kind}: wrong number of fields")
         if not _NUMBER.fullmatch(digits):
-            raise InvalidRequest(f"invalid {what}: version number could not be decoded")
+            raise InvalidRequest(f"invalid {kind}: version number could not be decoded")
         number = int(digits)
-        if not number and what == "ciphertext":
+        if not number and kind == "ciphertext":
             number = 1  # ciphertexts from before keys had versions say version 0
         if number > self.latest_version:
-            raise InvalidRequest(f"invalid {what}: version is too new")
+            raise InvalidRequest(f"invalid {kind}: version is too new")
         if number < self.min_decryption_version:
             raise InvalidRequest("ciphertext or signature version is disallowed by policy (too old)")
         return number, rest
 
     def check_usable(self, role: str = "") -> None:
-        """Raises InvalidRequest if the key is soft-deleted. ``role`` names the key in messages, if a request has
-        several."""
+        """Raise InvalidRequest if the key is soft-deleted. ``role`` identifies the key if a request uses several."""
         if self.soft_deleted:
             raise InvalidRequest(f"{role and f'for {role} key: '}refusing to use soft-deleted key")
 
@@ -289,9 +287,9 @@ class Key:
         return from_stored(cls, stored)
 
     def describe(self, context: bytes = b"") -> dict[str, Any]:
-        """The key as in answers, without any secret. Versions that are too old to decrypt are omitted."""
-        shown: dict[str, Any] = {name: self.__dict__[name] for name in _SHOWN}
-        shown |= {
+        """Return the response data for the key, without secrets. Versions that are too old to decrypt are omitted."""
+        data: dict[str, Any] = {name: self.__dict__[name] for name in _SHOWN}
+        data |= {
             "type": self.type.name,
             "supports_decryption": self.type.encrypts,
             "supports_derivation": self.type.derives,
@@ -299,25 +297,25 @@ class Key:
             "supports_signing": self.type.signs,
         }
         if self.type.name == "hmac":
-            shown["key_size"] = self.key_size
+            data["key_size"] = self.key_size
         else:
-            shown["keys"] = {
+            data["keys"] = {
                 str(number): version.describe(context, derived=self.derived)
                 for number, version in self.versions.items()
                 if number >= self.min_decryption_version
             }
         if self.derived:
-            shown |= {"kdf": self.latest.kdf, "convergent_encryption": self.convergent_encryption}
+            data |= {"kdf": self.latest.kdf, "convergent_encryption": self.convergent_encryption}
             if self.latest.kdf == COUNTER_HMAC:
-                shown["kdf_mode"] = COUNTER_HMAC
+                data["kdf_mode"] = COUNTER_HMAC
             if self.convergent_encryption:
-                shown["convergent_encryption_version"] = -1  # each version has its own
+                data["convergent_encryption_version"] = -1  # each version has its own
         if self.imported_key:
-            shown["imported_key_allow_rotation"] = self.allow_rotation
+            data["imported_key_allow_rotation"] = self.allow_rotation
         for name in ("backup_info", "restore_info"):
             if self.__dict__[name]:
-                shown[name] = self.__dict__[name]
-        return shown
+                data[name] = self.__dict__[name]
+        return data
 
 
 _NUMBER = re.compile(r"-?[0-9]{1,9}")
@@ -330,12 +328,12 @@ _SHOWN = (
 
 
 def versioned(number: int, raw: bytes) -> str:
-    """Encode a ciphertext or a MAC for the API: base64, prefixed with the key version. ``Key.split`` reverses this."""
+    """Encode a ciphertext or MAC for the API as ``vault:vN:`` and base64. ``Key.split_versioned`` reverses this."""
     return f"vault:v{number}:{b64encode_as_string(raw)}"
 
 
 def public_text(key: PublicKey) -> str:
-    """A public key for display: base64 of the 32 bytes for Ed25519, else PEM."""
+    """Encode a public key for responses: the 32 raw bytes in base64 for Ed25519, and PEM otherwise."""
     if isinstance(key, Ed25519PublicKey):
         return _text(key.public_bytes_raw())
     return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()

@@ -1,4 +1,4 @@
-"""``sign/``."""
+"""``sign/``: signs data with a named key."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .named_key import BAD_CONTEXT, Key, PrivateKey, Version, public_text
 from .signing import Scheme, scheme
 from .store import KeyName, Keys
 
-_DERIVED_KEPT = 64  # contexts for each version of a key
+_DERIVED_KEPT = 64  # Cached contexts per key version.
 _SLOW_CURVES = ("ecdsa-p384", "ecdsa-p521")
 _DIGEST_AS_DATA = (
     "prehashed has no effect with Ed25519 keys: the input was signed as ordinary data, so the signature is valid for "
@@ -68,63 +68,83 @@ class SignRoutes(Keys):
     async def sign(self, req: Request, p: Sign) -> Response | dict[str, Any]:
         """Sign data, or each item of a batch.
 
-        RSA keys use PSS unless the request selects pkcs1v15. For derived Ed25519 keys, the answer includes the public
-        key of the context.
+        RSA keys use PSS unless the request selects pkcs1v15. For derived Ed25519 keys, the response includes the public
+        key for the context.
         """
-        how = p.scheme
+        signature_scheme = p.scheme
         key = await self.need(req.storage, p.name, "signing key not found")
         if not key.type.signs:
             raise InvalidRequest(f"key type {key.type.name} does not support signing")
-        how.check(key.type.family)
-        result = await self._sign(await opened(key, self.context.system), how, p)
-        return with_warning(result, _DIGEST_AS_DATA) if how.prehashed and key.type.family == "ed25519" else result
+        signature_scheme.check(key.type.family)
+        result = await self._sign(await opened(key, self.context.system), signature_scheme, p)
+        return (
+            with_warning(result, _DIGEST_AS_DATA)
+            if signature_scheme.prehashed and key.type.family == "ed25519"
+            else result
+        )
 
-    async def _sign(self, key: Key, how: Scheme, p: Sign) -> Response | dict[str, Any]:
+    async def _sign(self, key: Key, signature_scheme: Scheme, p: Sign) -> Response | dict[str, Any]:
         if p.batch_input is not None:
-            if not how.jws and (answer := await batch_fast_path.sign(key, p.key_version, p.batch_input)):
-                return answer
-            work = partial(_sign_item, key, how, p.key_version)
+            if not signature_scheme.jws and (
+                batch_data := await batch_fast_path.sign(key, p.key_version, p.batch_input)
+            ):
+                return batch_data
+            work = partial(_sign_item, key, signature_scheme, p.key_version)
             return await batch.answer(p.batch_input, work, failure={"key_version": 0}, thread=thread(key.type))
         data = decode_input(p.input)
         if takes_long(key.type) or len(p.input) > OFF_LOOP:
-            signed: dict[str, Any] = await thread(key.type)(sign, key, how, data, p.context, p.key_version)
+            signed: dict[str, Any] = await thread(key.type)(sign, key, signature_scheme, data, p.context, p.key_version)
             return signed
-        return sign(key, how, data, p.context, p.key_version)
+        return sign(key, signature_scheme, data, p.context, p.key_version)
 
 
 def takes_long(kind: KeyType) -> bool:
-    """Whether signing with such a key takes longer than switching to a thread."""
+    """Return whether signing with this key type takes longer than handing the work to a thread."""
     return kind.slow or kind.name in _SLOW_CURVES
 
 
-def sign(key: Key, how: Scheme, data: bytes, context: str, asked: int, shown_as: str = "public_key") -> dict[str, Any]:
-    """Sign ``data``, and return the signature and the version of the key that was used. For derived keys, the result
-    also has the public key, in the field ``shown_as``. ``context`` is base64. ``asked`` is a version, or 0 for the
-    latest. Raises InvalidRequest."""
+def sign(
+    key: Key,
+    signature_scheme: Scheme,
+    data: bytes,
+    context: str,
+    requested_version: int,
+    public_key_field: str = "public_key",
+) -> dict[str, Any]:
+    """Sign ``data``, and return the signature and the key version that was used. Raises InvalidRequest.
+
+    For derived keys, the result also has the public key, in ``public_key_field``. ``context`` is base64, and
+    ``requested_version`` is 0 for the latest version.
+    """
     raw_context = decode(context, BAD_CONTEXT) if context else b""
     key.check_usable()
-    number = key.version_for(asked, "signing")
+    number = key.version_for(requested_version, "signing")
     private = signer(key, key.versions[number], raw_context)
-    answer = {"signature": f"vault:v{number}:{how.write(how.sign(private, data))}", "key_version": number}
+    result = {
+        "signature": f"vault:v{number}:{signature_scheme.write(signature_scheme.sign(private, data))}",
+        "key_version": number,
+    }
     if key.derived:
-        answer[shown_as] = public_text(private.public_key())
-    return answer
+        result[public_key_field] = public_text(private.public_key())
+    return result
 
 
 def signer(key: Key, version: Version, context: bytes) -> PrivateKey:
-    """The private key of a version; for derived keys, the one of the context. Raises InvalidRequest."""
+    """Return the private key of a version, derived for ``context`` if the key is derived. Raises InvalidRequest."""
     if not key.derived:
         return version.private
     if not context:
         raise InvalidRequest(f"error deriving key: {NO_CONTEXT}")
-    kept: dict[bytes, PrivateKey] = version.kept
-    found = kept.get(context)
-    if found is None:
-        if len(kept) >= _DERIVED_KEPT:
-            kept.clear()
-        found = kept[context] = version.signer(context)
-    return found
+    cache: dict[bytes, PrivateKey] = version.kept
+    private = cache.get(context)
+    if private is None:
+        if len(cache) >= _DERIVED_KEPT:
+            cache.clear()
+        private = cache[context] = version.signer(context)
+    return private
 
 
-def _sign_item(key: Key, how: Scheme, asked: int, item: batch.Item) -> dict[str, Any]:
-    return sign(key, how, batch.input_of(item), batch.text(item, "context"), asked, "publickey")
+def _sign_item(key: Key, signature_scheme: Scheme, requested_version: int, item: batch.Item) -> dict[str, Any]:
+    return sign(
+        key, signature_scheme, batch.input_of(item), batch.text(item, "context"), requested_version, "publickey"
+    )

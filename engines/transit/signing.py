@@ -71,7 +71,7 @@ class Scheme:
     jws: bool
 
     def check(self, family: str) -> None:
-        """Raises InvalidRequest if keys of this family do not support these parameters."""
+        """Raise InvalidRequest if keys of this family do not support these parameters."""
         if self.hash is None and family != "ed25519" and not (self.prehashed and self.algorithm == "pkcs1v15"):
             raise InvalidRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
 
@@ -92,8 +92,11 @@ class Scheme:
         return key.sign(data, *self._rsa(size, PSS.MAX_LENGTH))
 
     def verify(self, key: PublicKey, signature: bytes, data: bytes) -> None:
-        """Raises InvalidSignature if the signature is wrong, and InvalidRequest if it is malformed or the key does not
-        support the parameters."""
+        """Verify ``signature`` over ``data``.
+
+        Raises InvalidSignature if it is wrong, and InvalidRequest if it is malformed or the key does not support the
+        parameters.
+        """
         if isinstance(key, Ed25519PublicKey):
             key.verify(signature, data)
         elif isinstance(key, EcPublicKey):
@@ -109,11 +112,11 @@ class Scheme:
             key.verify(signature, data, *padding)
 
     def write(self, signature: bytes) -> str:
-        """Encode a signature as text."""
+        """Encode a signature as base64, or as base64url for JWS."""
         return for_url(signature) if self.jws else b64encode_as_string(signature)
 
     def read(self, text: str) -> bytes:
-        """Decode a signature that ``write`` encoded. Raises InvalidRequest."""
+        """Decode a signature from base64, or from base64url for JWS. Raises InvalidRequest if it is malformed."""
         problem = "invalid base64 signature value"
         if not self.jws:
             return decode(text, problem)
@@ -145,7 +148,7 @@ class Scheme:
         return ECDSA(self.hash)
 
     def _misfit(self, data: bytes, size: int) -> str:
-        """Why an RSA key of ``size`` bytes cannot sign ``data``; empty if it can."""
+        """Return why an RSA key of ``size`` bytes cannot sign ``data``, or an empty string if it can."""
         if self.hash is None:
             return "crypto/rsa: message too long for RSA key size" if len(data) > size - _PKCS1_OVERHEAD else ""
         if self.prehashed and len(data) != self.hash.digest_size:
@@ -155,7 +158,9 @@ class Scheme:
         return ""
 
     def _rsa(self, size: int, salt: Any) -> tuple[Any, Any]:
-        """Padding and hash for an RSA key of ``size`` bytes. ``salt`` is used for ``_AS_MUCH_AS_FITS``."""
+        """Return the padding and hash for an RSA key of ``size`` bytes. ``salt`` is the PSS salt length to use for
+        auto.
+        """
         if self.algorithm not in ("pss", "pkcs1v15"):
             raise InvalidRequest(f"unsupported rsa signature algorithm {self.algorithm[:64]}")
         pkcs1v15 = self.algorithm == "pkcs1v15"
@@ -192,11 +197,13 @@ def scheme(hash_name: str, algorithm: str, marshaling: str, salt_length: str, pr
 
 
 def _in_a_row(signature: bytes, curve: EllipticCurve) -> bytes:
+    """Convert an ECDSA signature from DER to the JWS form, in which r and s are concatenated."""
     size = (curve.key_size + 7) // 8
-    return b"".join(each.to_bytes(size) for each in decode_dss_signature(signature))
+    return b"".join(number.to_bytes(size) for number in decode_dss_signature(signature))
 
 
 def _as_asn1(signature: bytes, curve: EllipticCurve) -> bytes:
+    """Convert an ECDSA signature from the JWS form to DER. Raises InvalidSignature if its length is wrong."""
     size = (curve.key_size + 7) // 8
     if len(signature) != 2 * size:
         raise InvalidSignature
@@ -204,6 +211,7 @@ def _as_asn1(signature: bytes, curve: EllipticCurve) -> bytes:
 
 
 def _checked(signature: bytes) -> bytes:
+    """Return ``signature`` unchanged. Raises InvalidRequest unless it is a well-formed DER ECDSA signature."""
     try:
         decode_dss_signature(signature)
     except ValueError:

@@ -48,7 +48,7 @@ class Keys(Engine):
         self.remember(await self.cache_size(storage))
 
     def remember(self, limit: int) -> None:
-        """Set how many decoded keys to cache; 0 for the default."""
+        """Replace the cache of decoded keys with an empty one that holds ``limit`` keys (0 for the default size)."""
         self._decoded = Memo(lambda _, raw: Key.decode(raw), limit or _REMEMBERED)
 
     async def cache_size(self, storage: ReadView) -> int:
@@ -56,7 +56,7 @@ class Keys(Engine):
         return 0 if raw is None else int(raw)
 
     async def settings(self, storage: ReadView) -> dict[str, Any]:
-        """The settings of the mount."""
+        """Return the mount's settings (``config/keys``)."""
         raw = await storage.get(SETTINGS)
         return {} if raw is None else orjson.loads(raw)
 
@@ -77,9 +77,9 @@ class Keys(Engine):
         problem: str = "encryption key not found",
         kind: type[CaveauError] = InvalidRequest,
     ) -> Key:
-        """Find a key. Raises ``kind`` with ``problem`` if it does not exist.
+        """Return the key ``name``. Raises the error class ``kind`` with the message ``problem`` if it does not exist.
 
-        Where Vault answers with status 400 and a certain text, clients depend on both. Use ``NotFound`` elsewhere.
+        Where Vault returns status 400 with a specific message, clients depend on both. Use ``NotFound`` elsewhere.
         """
         key = await self.find(storage, name)
         if key is None:
@@ -87,6 +87,7 @@ class Keys(Engine):
         return key
 
     def save(self, storage: View, key: Key) -> None:
+        """Store ``key``, and schedule its next automatic rotation."""
         self.schedule(storage, key, key.next_rotation)
 
     def schedule(self, storage: View, key: Key, when: float) -> None:
@@ -104,6 +105,7 @@ class Keys(Engine):
         self._decoded.remember(key.name, raw, key)
 
     def remove(self, storage: View, key: Key) -> None:
+        """Delete ``key``, and cancel its scheduled rotation."""
         if (system := self.context.system) is not None and key.rotates:
             system.unschedule(storage, key.rotates, key.name)
         storage.delete(POLICIES + key.name)

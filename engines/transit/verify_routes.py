@@ -21,8 +21,7 @@ from .sign_routes import SchemeParams, signer
 from .store import Keys
 
 Check = Callable[[batch.Item, bytes], bool]
-"""Whether the signature or code in an item is valid for the data. The fields of an item are the same as in a
-request."""
+"""Returns whether the signature or MAC in an item is valid for the data. An item has the same fields as a request."""
 
 
 class Verify(SchemeParams):
@@ -37,26 +36,33 @@ class VerifyRoutes(Keys):
     async def verify(self, req: Request, p: Verify) -> Response | dict[str, Any]:
         """Verify the signature, HMAC or CMAC of data, or of each item of a batch. All items of a batch must be of the
         same kind."""
-        which = _which(p)
-        missing = "signature verification key not found" if which == "signature" else "encryption key not found"
-        key = await self.need(req.storage, p.name, missing)
-        check = {"signature": _signatures, "hmac": _hmacs, "cmac": _cmacs}[which](key, p)
+        kind = _which(p)
+        not_found_message = (
+            "signature verification key not found" if kind == "signature" else "encryption key not found"
+        )
+        key = await self.need(req.storage, p.name, not_found_message)
+        check = {"signature": _signatures, "hmac": _hmacs, "cmac": _cmacs}[kind](key, p)
         key.check_usable()
         if p.batch_input is not None:
 
-            def one(item: batch.Item) -> dict[str, Any]:
+            def verify_item(item: batch.Item) -> dict[str, Any]:
                 return {"valid": check(item, batch.input_of(item))}
 
             return await batch.answer(
-                p.batch_input, one, failure={"valid": False}, thread=run_in_thread if which == "signature" else None
+                p.batch_input,
+                verify_item,
+                failure={"valid": False},
+                thread=run_in_thread if kind == "signature" else None,
             )
-        item = {which: getattr(p, which), "context": p.context, "mac_length": p.mac_length}
+        item = {kind: getattr(p, kind), "context": p.context, "mac_length": p.mac_length}
         data = decode_input(p.input)
         return {"valid": await run_in_thread(check, item, data) if len(data) > OFF_LOOP else check(item, data)}
 
 
 def _which(p: Verify) -> str:
-    """Which kind of code or signature to verify. Raises InvalidRequest."""
+    """Return what the request verifies: ``signature``, ``hmac`` or ``cmac``. Raises InvalidRequest if that is
+    unclear.
+    """
     kinds = ("signature", "hmac", "cmac")
     if p.batch_input is None:
         for kind in kinds:
@@ -64,32 +70,33 @@ def _which(p: Verify) -> str:
                 return kind
         raise InvalidRequest("neither a 'signature' nor an 'hmac' were given to verify")
     batch.check(p.batch_input)
-    of_each = [{kind for kind in kinds if kind in item} for item in p.batch_input]
-    found = set().union(*of_each)
-    if not found:
+    kinds_per_item = [{kind for kind in kinds if kind in item} for item in p.batch_input]
+    present_kinds = set().union(*kinds_per_item)
+    if not present_kinds:
         raise InvalidRequest("no batch_input elements have 'signature' or 'hmac'")
-    if len(found) > 1:
+    if len(present_kinds) > 1:
         raise InvalidRequest("elements of batch_input must all provide 'signature' or all provide 'hmac'")
-    [kind] = found
-    if not all(of_each):
+    [kind] = present_kinds
+    if not all(kinds_per_item):
         raise InvalidRequest(f"some elements of batch_input are missing {kind!r}")
     return kind
 
 
 def _signatures(key: Key, p: Verify) -> Check:
-    how = p.scheme
+    """Return a function that verifies the signature in a batch item or request. Raises InvalidRequest."""
+    scheme = p.scheme
     if not key.type.signs:
         raise InvalidRequest(f"key type {key.type.name} does not support verification")
-    how.check(key.type.family)
+    scheme.check(key.type.family)
 
     def check(item: batch.Item, data: bytes) -> bool:
         context = batch.text(item, "context")
         raw_context = decode(context, BAD_CONTEXT) if context else b""
         number, text = key.split(batch.text(item, "signature"), "signature")
-        version, signature = key.versions[number], how.read(text)
+        version, signature = key.versions[number], scheme.read(text)
         public = signer(key, version, raw_context).public_key() if key.derived else version.public
         try:
-            how.verify(public, signature, data)
+            scheme.verify(public, signature, data)
         except InvalidSignature:
             return False
         return True
@@ -103,8 +110,8 @@ def _hmacs(key: Key, p: Verify) -> Check:
 
     def check(item: batch.Item, data: bytes) -> bool:
         number, text = key.split(batch.text(item, "hmac"), "HMAC")
-        given = decode_input(text, "unable to decode verification HMAC as base64")
-        return same(hmac_of(key.versions[number].hmac_key, data, name), given)
+        provided = decode_input(text, "unable to decode verification HMAC as base64")
+        return same(hmac_of(key.versions[number].hmac_key, data, name), provided)
 
     return check
 
@@ -114,7 +121,7 @@ def _cmacs(key: Key, p: Verify) -> Check:
 
     def check(item: batch.Item, data: bytes) -> bool:
         number, text = key.split(batch.text(item, "cmac"), "CMAC")
-        given = decode_input(text, "unable to decode verification CMAC as base64")
-        return same(cmac_of(key.versions[number].material, data, item_length(item) or p.mac_length), given)
+        provided = decode_input(text, "unable to decode verification CMAC as base64")
+        return same(cmac_of(key.versions[number].material, data, item_length(item) or p.mac_length), provided)
 
     return check

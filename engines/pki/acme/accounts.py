@@ -23,7 +23,7 @@ from .problems import (
 )
 from .records import DEACTIVATED, Account, EabKey, new_id
 
-_CONTACTS, _LONGEST = 10, 320  # number of contacts, and characters of each
+_CONTACTS, _LONGEST = 10, 320  # The length is in characters.
 
 
 class AccountId(Signed):
@@ -59,18 +59,19 @@ class AccountRoutes(Exchange):
         """Create an account for the key that signs the request, or find its existing account."""
         if call.account is not None:
             raise Problem("a new account is signed with its key: jwk instead of kid")
-        wanted = call.load(NewAccount)
-        binding = wanted.externalAccountBinding or None
+        payload = call.load(NewAccount)
+        binding = payload.externalAccountBinding or None
         account = await self.account_of(call.storage, call.directory, call.jwk)
         if account is not None:
-            if binding is not None and account.binding is None:  # it is older than the policy that requires one
+            # The account was created before the policy required a binding.
+            if binding is not None and account.binding is None:
                 account.eab = await self._bind(call, binding)
                 account.binding = binding
                 account.save(call.storage)
             return _answer(call, account, 200)
-        if wanted.onlyReturnExisting:
+        if payload.onlyReturnExisting:
             raise AccountDoesNotExist("the key has no account")
-        _check_contacts(wanted.contact)
+        _check_contacts(payload.contact)
         eab = None
         if binding is not None:
             eab = await self._bind(call, binding)
@@ -80,8 +81,8 @@ class AccountRoutes(Exchange):
             new_id(),
             dict(call.jwk),
             call.directory.path,
-            wanted.contact,
-            wanted.termsOfServiceAgreed,
+            payload.contact,
+            payload.termsOfServiceAgreed,
             self.clock.time(),
             binding=binding,
             eab=eab,
@@ -92,8 +93,9 @@ class AccountRoutes(Exchange):
         return _answer(call, account, 201)
 
     async def _bind(self, call: Call, binding: dict[str, Any]) -> dict[str, str]:
-        """Check an external account binding, and delete its key after this use (section 7.3.4). Returns what
-        administrators see of the key. Raises Problem."""
+        """Verify an external account binding (EAB) and delete its single-use key (section 7.3.4). Returns the key's
+        metadata for the management API. Raises Problem if the binding is invalid.
+        """
         message = Message.parse(binding)
         kid, url = message.protected.get("kid"), message.protected.get("url")
         key = await EabKey.find(call.storage, kid) if isinstance(kid, str) and "/" not in kid else None
@@ -136,6 +138,7 @@ class AccountRoutes(Exchange):
         return _answer(call, account, 200)
 
     async def _replace_key(self, storage: View, directory: Directory, account: Account, jwk: dict[str, str]) -> None:
+        """Store ``jwk`` as the account's key and update the key index. Raises KeyInUse if an account already has it."""
         other = await self.account_of(storage, directory, jwk)
         if other is not None:
             problem = KeyInUse("another account has the new key")
@@ -160,15 +163,16 @@ def _url(directory: Directory, account: Account) -> str:
 
 
 def _answer(call: Call, account: Account, status: int) -> Response:
-    shown: dict[str, Any] = {
+    """Build the response that contains the ACME account object."""
+    body: dict[str, Any] = {
         "status": account.status,
         "contact": account.contact,
         "termsOfServiceAgreed": account.terms_agreed,
         "orders": call.directory.url("orders"),
     }
     if account.binding is not None:
-        shown["externalAccountBinding"] = account.binding
-    return call.json(shown, status, location=_url(call.directory, account))
+        body["externalAccountBinding"] = account.binding
+    return call.json(body, status, location=_url(call.directory, account))
 
 
 def _check_contacts(contacts: list[str]) -> None:

@@ -1,4 +1,4 @@
-"""Takes over ACME of Vault and OpenBao: its settings, accounts, unused keys for account binding, and certificates."""
+"""Migrates ACME data from Vault and OpenBao: settings, accounts, unused EAB keys and issued certificates."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ _SECOND = 1_000_000_000
 
 
 async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMount, new: NewMount) -> None:
+    """Migrate the ACME data of the mount ``old`` to ``new``. Orders without a certificate are reported and skipped."""
     if stored := old.json("config/acme"):
         settings = _settings(stored)
         await new.put(CONFIG, orjson.dumps(settings))
@@ -36,29 +37,29 @@ async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMoun
                 "the addresses in challenge_permitted_ip_ranges and challenge_excluded_ip_ranges are taken over, but "
                 "loopback, link-local and the server's own addresses must also be listed in allowed_addresses",
             )
-    for place in old.keys(_EAB):
-        with reported(new, f"eab/{place.removeprefix(_EAB)}"):
-            key = _eab_key(place.removeprefix(_EAB), old.json(place))
+    for storage_key in old.keys(_EAB):
+        with reported(new, f"eab/{storage_key.removeprefix(_EAB)}"):
+            key = _eab_key(storage_key.removeprefix(_EAB), old.json(storage_key))
             await new.put(key.key, to_stored(key))
     unfinished = 0
     for id_ in old.names(_ACCOUNTS):
         if id_.endswith("/"):
-            continue  # its orders
+            continue  # This prefix holds the account's orders.
         with reported(new, f"acme/account/{id_}"):
             account = _account(id_, old.json(_ACCOUNTS + id_))
             await new.put(account.key, to_stored(account))
             await new.put(key_place(account.directory, account.jwk), id_.encode())
-        for place in old.keys(f"{_ACCOUNTS}{id_}/orders/"):
-            with reported(new, f"acme/order/{place.rpartition('/')[2]}"):
-                stored = old.json(place)
+        for storage_key in old.keys(f"{_ACCOUNTS}{id_}/orders/"):
+            with reported(new, f"acme/order/{storage_key.rpartition('/')[2]}"):
+                stored = old.json(storage_key)
                 if stored["status"] != VALID or not stored.get("cert-serial-number"):
                     unfinished += 1
                     continue
-                order = _order(id_, place.rpartition("/")[2], stored, authorities, old)
+                order = _order(id_, storage_key.rpartition("/")[2], stored, authorities, old)
 
                 async def save(storage: View, order: Order = order) -> None:
                     engine.keep_order(storage, order)
-                    names = [each["value"] for each in order.identifiers]
+                    names = [identifier["value"] for identifier in order.identifiers]
                     Certificate(order.serial, order.account, names).save(storage)
 
                 await new.run(save)
@@ -82,7 +83,7 @@ def _settings(stored: Mapping[str, Any]) -> AcmeSettings:
 
 
 def _eab_key(id_: str, stored: Mapping[str, Any]) -> EabKey:
-    """Clients have the bytes of the key in base64url."""
+    """Convert a stored external account binding key. The secret becomes base64url, the encoding that clients use."""
     secret = stored["private-bytes"].translate(str.maketrans("+/", "-_")).rstrip("=")
     created = utc_rfc3339(stored["created-on"])
     return EabKey(id_, secret, f"{stored['acme-directory']}directory", created, stored["key-type"])
@@ -108,17 +109,17 @@ def _account(id_: str, stored: Mapping[str, Any]) -> Account:
 
 
 def _order(account: str, id_: str, stored: Mapping[str, Any], authorities: Authorities, old: OldMount) -> Order:
-    """An order with its certificate."""
+    """Convert a completed Vault order to an Order that includes its certificate chain."""
     serial = storage_name(stored["cert-serial-number"])
     der = old.get(f"certs/{serial}") or b""
     certificate = x509.load_der_x509_certificate(der)
     issuer = authorities.issuers.get(stored["issuer-id"])
-    chain = [pem.encode(der), *(each.pem for each in (authorities.chain(issuer) if issuer else ()))]
+    chain = [pem.encode(der), *(ca.pem for ca in (authorities.chain(issuer) if issuer else ()))]
     return Order(
         account,
         id_,
         certificate.not_valid_after_utc.timestamp(),
-        [{"type": each["type"], "value": each["original_value"]} for each in stored["identifiers"]],
+        [{"type": identifier["type"], "value": identifier["original_value"]} for identifier in stored["identifiers"]],
         [],
         certificate="".join(f"{text}\n" for text in chain),
         serial=serial.replace("-", ":"),

@@ -12,7 +12,7 @@ from .problems import Problem
 from .records import DEACTIVATED, PENDING, PROCESSING, VALID, Authorization, Challenge
 from .validation import Validation
 
-_AGAIN = "1"  # seconds until the client should ask for the result
+_AGAIN = "1"  # How long the client should wait before it polls for the result.
 
 
 class AuthorizationId(Signed):
@@ -43,7 +43,9 @@ class AuthorizationRoutes(Validation):
     async def challenge(self, call: Call, p: ChallengeId) -> Response:
         """Start the validation of a challenge, or show it."""
         authorization = await _need(call, p)
-        challenge = next((each for each in authorization.challenges if each.type == p.challenge_type), None)
+        challenge = next(
+            (candidate for candidate in authorization.challenges if candidate.type == p.challenge_type), None
+        )
         if challenge is None:
             raise missing("challenge")
         if call.message.payload and authorization.status == PENDING and authorization.chosen is None:
@@ -56,7 +58,7 @@ class AuthorizationRoutes(Validation):
 
 
 async def _need(call: Call, p: AuthorizationId) -> Authorization:
-    """Return the authorization in the path; raises Problem."""
+    """Return the authorization named in the path. Raises Problem if the signing account does not have it."""
     authorization = await Authorization.find(call.storage, call.owner.id, p.auth_id)
     if authorization is None:
         raise missing("authorization")
@@ -64,6 +66,7 @@ async def _need(call: Call, p: AuthorizationId) -> Authorization:
 
 
 def _with_pause(response: Response, authorization: Authorization) -> Response:
+    """Add a Retry-After header to ``response`` if a challenge is being validated."""
     if authorization.chosen is not None:
         response.headers = {**response.headers, "Retry-After": _AGAIN}
     return response
@@ -74,24 +77,24 @@ def _url(directory: Directory, authorization: Authorization) -> str:
 
 
 def _shown(directory: Directory, authorization: Authorization) -> dict[str, Any]:
-    shown = {
+    body = {
         "identifier": authorization.identifier,
         "status": authorization.status,
         "expires": rfc3339(int(authorization.expires)),
-        "challenges": [_challenge(directory, authorization, each) for each in authorization.challenges],
+        "challenges": [_challenge(directory, authorization, challenge) for challenge in authorization.challenges],
     }
-    return {**shown, "wildcard": True} if authorization.wildcard else shown
+    return {**body, "wildcard": True} if authorization.wildcard else body
 
 
 def _challenge(directory: Directory, authorization: Authorization, challenge: Challenge) -> dict[str, Any]:
-    shown: dict[str, Any] = {
+    body: dict[str, Any] = {
         "type": challenge.type,
         "url": directory.url(f"challenge/{authorization.id}/{challenge.type}"),
         "status": challenge.status,
         "token": challenge.token,
     }
     if challenge.validated:
-        shown["validated"] = challenge.validated
+        body["validated"] = challenge.validated
     if challenge.error is not None:
-        shown["error"] = challenge.error
-    return shown
+        body["error"] = challenge.error
+    return body

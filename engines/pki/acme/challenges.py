@@ -1,7 +1,7 @@
-"""How each kind of challenge is validated: http-01 and dns-01 (RFC 8555 section 8), tls-alpn-01 (RFC 8737).
+"""Validators for the challenge types http-01 and dns-01 (RFC 8555 section 8) and tls-alpn-01 (RFC 8737).
 
-Clients can make the server connect to any address that the settings allow. Therefore error messages contain neither
-addresses nor text from answers.
+Clients can make the server connect to any address that the settings allow. Error messages therefore contain neither
+addresses nor response content.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ Proof = Callable[[str, str, Network], Awaitable[None]]
 
 _PORTS = {"http": 80, "https": 443}
 _REDIRECTS = 10
-_LONGEST = 4096  # bytes of an answer
-_SAFE = "%/?:@!$&'()*+,;=~"  # characters of a path with a query that stay as they are
+_LONGEST = 4096
+_SAFE = "%/?:@!$&'()*+,;=~"  # Not percent-encoded in a path or query.
 _ALPN = "acme-tls/1"
 _ACME_IDENTIFIER = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
-_OCTET_STRING = b"\x04\x20"  # of 32 bytes
+_OCTET_STRING = b"\x04\x20"  # DER header of a 32-byte OCTET STRING.
 
 
 async def http_01(name: str, key_authorization: str, network: Network) -> None:
@@ -64,8 +64,10 @@ def _target(url: str) -> SplitResult:
 
 
 async def _get(target: SplitResult, addresses: Iterable[str]) -> tuple[int, str, bytes]:
-    """Return status, redirect target and body from the first of ``addresses`` that answers. No proxy is asked: it would
-    look up the host again, and perhaps find an address that is not allowed."""
+    """Send a GET request to each address in turn, and return status, redirect location and body of the first response.
+
+    Proxies are bypassed, because a proxy would resolve the host again and might get an address that is not allowed.
+    """
     port = target.port or _PORTS[target.scheme]
     path = quote(f"{target.path or '/'}?{target.query}" if target.query else target.path, safe=_SAFE)
     headers = {"Host": target.netloc.rpartition("@")[2], "Accept-Encoding": "identity"}
@@ -74,9 +76,9 @@ async def _get(target: SplitResult, addresses: Iterable[str]) -> tuple[int, str,
         for address in addresses:
             with contextlib.suppress(TransportError):
                 url = f"{target.scheme}://{_host(address)}:{port}{path}"
-                async with http.stream("GET", url, headers=headers) as answer:
-                    location = answer.headers.get("Location", "") if 300 <= answer.status < 400 else ""
-                    return answer.status, location, await read_body(answer, _LONGEST + 1)
+                async with http.stream("GET", url, headers=headers) as response:
+                    location = response.headers.get("Location", "") if 300 <= response.status < 400 else ""
+                    return response.status, location, await read_body(response, _LONGEST + 1)
     finally:
         await http.close()
     raise ConnectionFailed(f"{target.hostname} does not answer by {target.scheme} at port {port}")
@@ -92,20 +94,22 @@ def _unverified() -> ssl.SSLContext:
 async def dns_01(name: str, key_authorization: str, network: Network) -> None:
     """Validate dns-01 (section 8.4)."""
     record = f"_acme-challenge.{name}"
-    wanted = for_url(hashlib.sha256(key_authorization.encode()).digest()).encode()
-    if wanted not in (found := await network.texts(record)):
-        what = f"none of the {len(found)} TXT records of {record} has" if found else f"{record} has no TXT record with"
-        raise IncorrectResponse(f"{what} the digest of the key authorization")
+    expected = for_url(hashlib.sha256(key_authorization.encode()).digest()).encode()
+    if expected not in (records := await network.texts(record)):
+        message_start = (
+            f"none of the {len(records)} TXT records of {record} has" if records else f"{record} has no TXT record with"
+        )
+        raise IncorrectResponse(f"{message_start} the digest of the key authorization")
 
 
 async def tls_alpn_01(name: str, key_authorization: str, network: Network) -> None:
     """Validate tls-alpn-01 (RFC 8737 section 3; for IP addresses, RFC 8738 section 6)."""
-    wanted: x509.GeneralName = x509.DNSName(name)
-    shown = name
+    expected: x509.GeneralName = x509.DNSName(name)
+    server_name = name
     with contextlib.suppress(ValueError):
         address = ipaddress.ip_address(name)
-        wanted, shown = x509.IPAddress(address), address.reverse_pointer
-    raw = await _certificate(name, shown, await network.addresses(name))
+        expected, server_name = x509.IPAddress(address), address.reverse_pointer
+    raw = await _certificate(name, server_name, await network.addresses(name))
     digest = hashlib.sha256(key_authorization.encode()).digest()
     try:
         extensions = x509.load_der_x509_certificate(raw).extensions
@@ -114,20 +118,20 @@ async def tls_alpn_01(name: str, key_authorization: str, network: Network) -> No
     except (x509.ExtensionNotFound, *DAMAGED):
         raise IncorrectResponse(f"the server of {name} showed a certificate that is not valid for {_ALPN}") from None
     value = proof.value.value if isinstance(proof.value, x509.UnrecognizedExtension) else b""
-    if names != [wanted] or not proof.critical or value != _OCTET_STRING + digest:
+    if names != [expected] or not proof.critical or value != _OCTET_STRING + digest:
         raise IncorrectResponse(f"the server of {name} showed a certificate for another name or key authorization")
 
 
-async def _certificate(name: str, shown: str, addresses: Iterable[str]) -> bytes:
-    """Return the certificate, in DER, of the first of ``addresses`` that supports ``_ALPN``. ``shown``: SNI."""
+async def _certificate(name: str, server_name: str, addresses: Iterable[str]) -> bytes:
+    """Return the DER certificate of the first address that negotiates acme-tls/1, sending ``server_name`` as SNI."""
     context = _unverified()  # the certificate itself is the proof
     context.set_alpn_protocols([_ALPN])
-    answered = False
+    reachable = False
     for address in addresses:
         try:
-            _, writer = await asyncio.open_connection(address, 443, ssl=context, server_hostname=shown)
+            _, writer = await asyncio.open_connection(address, 443, ssl=context, server_hostname=server_name)
         except ssl.SSLError:
-            answered = True
+            reachable = True
             continue
         except OSError:
             continue
@@ -135,8 +139,8 @@ async def _certificate(name: str, shown: str, addresses: Iterable[str]) -> bytes
         writer.close()
         if connection.selected_alpn_protocol() == _ALPN and (raw := connection.getpeercert(binary_form=True)):
             return raw
-        answered = True
-    if answered:
+        reachable = True
+    if reachable:
         raise TlsFailed(f"the server of {name} does not speak {_ALPN} at port 443")
     raise ConnectionFailed(f"{name} does not answer at port 443")
 

@@ -10,20 +10,22 @@ from ..tidy import Run
 from .exchange import Exchange, key_place
 from .records import Account, Order
 
-_PAGE = 100  # accounts in one transaction
+_PAGE = 100  # Accounts per transaction.
 
 
 class Upkeep(Exchange):
-    async def tidy_acme(self, run: Run) -> None:
-        """Delete accounts that have had neither orders nor certificates for the safety buffer.
+    """The step of the tidy operation that removes unused ACME accounts."""
 
-        Vault first revokes them. This would also stop clients such as Caddy, which create a new account if theirs is
-        gone.
+    async def tidy_acme(self, run: Run) -> None:
+        """Delete accounts that have had no orders or certificates for longer than the safety buffer.
+
+        Vault revokes such accounts first. That would also lock out clients such as Caddy, which register a new account
+        if theirs no longer exists.
         """
         after, buffer = "", run.settings["acme_account_safety_buffer"]
         while True:
-            ids, done = await self.transact(partial(self._tidy_accounts, after=after, buffer=buffer))
-            for name, number in done.items():
+            ids, counts = await self.transact(partial(self._tidy_accounts, after=after, buffer=buffer))
+            for name, number in counts.items():
                 run.counts[name] += number
             if len(ids) < _PAGE:
                 return
@@ -32,12 +34,12 @@ class Upkeep(Exchange):
     async def _tidy_accounts(self, storage: View, after: str, buffer: int) -> tuple[list[str], Counter[str]]:
         """Tidy one page of accounts; return their ids, and the counts for ``Run``."""
         ids, now = await storage.list(Account.place, after, _PAGE), self.clock.time()
-        done = Counter(total_acme_account_count=len(ids))
+        counts = Counter(total_acme_account_count=len(ids))
         for id_ in ids:
             account = await Account.find(storage, id_)
             if account is None or now - account.seen <= buffer or await storage.list(f"{Order.place}{id_}/", limit=1):
                 continue
             account.remove(storage)
             storage.delete(key_place(account.directory, account.jwk))
-            done["acme_account_deleted_count"] += 1
-        return ids, done
+            counts["acme_account_deleted_count"] += 1
+        return ids, counts

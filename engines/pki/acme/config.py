@@ -85,11 +85,11 @@ class ConfigRoutes(Issuing):
 
     @update("config/acme")
     async def write_acme(self, req: Request, p: SettingsParams) -> dict[str, Any]:
-        """Change the settings of ACME. Settings that are missing stay as they are."""
+        """Update the ACME settings. Omitted settings keep their values."""
         settings = (await self.acme_settings(req.storage)).changed(p)
         if settings.enabled or set(p.given) != {
             "enabled"
-        }:  # ACME can be turned off although a role or issuer was deleted
+        }:  # ACME can be disabled even if a role or issuer was deleted.
             await self._check(req.storage, settings)
         req.storage.put(CONFIG, settings.dump())
         return settings.wire()

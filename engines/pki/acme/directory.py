@@ -1,4 +1,4 @@
-"""``directory`` and ``new-nonce``: where a client begins (RFC 8555 sections 7.1.1 and 7.2)."""
+"""``directory`` and ``new-nonce``: the entry points for ACME clients (RFC 8555 sections 7.1.1 and 7.2)."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ class DirectoryRoutes(Exchange):
 
     @public("{resource:path}", also_head=True, hidden=True)
     async def read_other(self, directory: Directory, req: Request, p: AnyResource) -> Response:
-        """Refuse GET for all other resources: they are read with signed POST requests (section 6.3)."""
+        """Reject GET on all other resources, which must be read with signed POST requests (section 6.3)."""
         raise MethodNotAllowed(f"this needs a signed POST request; the directory is {directory.url('directory')}")
 
     async def write_other(self, req: Request, p: AnyResource) -> Response:
-        """Refuse requests for resources that do not exist."""
+        """Return 404 for ACME resources that do not exist."""
 
         async def refuse(directory: Directory) -> Response:
             raise missing("resource")

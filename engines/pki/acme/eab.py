@@ -1,4 +1,4 @@
-"""``acme/new-eab`` and ``eab/``: keys that operators give to clients, to let them create accounts (RFC 8555 7.3.4)."""
+"""``acme/new-eab`` and ``eab/``: external account binding (EAB) keys, which let clients register (RFC 8555 7.3.4)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .exchange import Exchange, Place
 from .records import EabKey, new_id
 
 _PREFIX = "vault-eab-0-"
-"""Shows people what the key is for. It is part of the key: clients decode the whole text as base64url."""
+"""Makes the key recognizable. The prefix is part of the key: clients decode the whole string as base64url."""
 
 
 class EabKeyId(Params):

@@ -1,4 +1,4 @@
-"""How requests of ACME clients are checked and answered: signatures, nonces and problem documents."""
+"""Common handling of ACME requests: signature and nonce verification, and problem documents."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ from .records import VALID, Account
 PLACES: Final = ("acme/", "roles/{role}/acme/", "issuer/{issuer_ref}/acme/", "issuer/{issuer_ref}/roles/{role}/acme/")
 """The paths of directories. All other resources are below the same paths."""
 _FOR_ADMINISTRATORS = ("mgmt/", "new-eab")
-"""Resources below ``acme/`` that are not for clients of ACME."""
-_LONGEST = 256 << 10  # bytes of a request; one with 100 names and a large key has 20 KiB
+"""Resources below ``acme/`` that are for administrators, not for ACME clients."""
+_LONGEST = 256 << 10  # A request with 100 names and a large key is about 20 KiB.
 
 P = TypeVar("P", bound=Params)
 
@@ -52,10 +52,10 @@ class Signed(Place):
 
 @dataclass(frozen=True, slots=True)
 class Directory:
-    """A directory (RFC 8555 section 7.1.1). Accounts and orders belong to one of them.
+    """An ACME directory (RFC 8555 section 7.1.1). Each account and order belongs to one directory.
 
-    ``path``: below the mount, such as ``roles/web/acme/``; ``base``: URL of the mount; ``role``: limits what is signed;
-    ``issuer``: id of the issuer that signs.
+    ``path`` is relative to the mount, such as ``roles/web/acme/``, and ``base`` is the mount's URL. ``role`` restricts
+    what is signed, and ``issuer`` is the ID of the signing issuer.
     """
 
     path: str
@@ -74,7 +74,10 @@ class Directory:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A request with a valid signature. ``account``: who signed it; None if the request contains its key, ``jwk``."""
+    """An ACME request whose signature has been verified.
+
+    ``account`` is the signing account, or None if the request embeds its key (``jwk``) instead of a ``kid``.
+    """
 
     storage: View
     directory: Directory
@@ -83,18 +86,18 @@ class Call:
     account: Account | None
 
     def load(self, params: type[P]) -> P:
-        """Return the fields of the payload; raises InvalidRequest."""
+        """Parse the JWS payload as ``params``. Raises InvalidRequest if it is invalid."""
         return params.load(json_object(self.message.payload), {})[0]
 
     @property
     def owner(self) -> Account:
-        """The account that signed the request; raises Problem."""
+        """The account that signed the request. Raises Problem if the request was signed with a bare key."""
         if self.account is None:
             raise Problem("this request has to be signed by an account: kid instead of jwk")
         return self.account
 
     def json(self, value: Any, status: int = 200, **headers: str) -> Response:
-        """Return a JSON response. ``headers``: names in lower case with underscores."""
+        """Build a JSON response. Keyword arguments become headers (``retry_after`` is sent as Retry-After)."""
         named = {name.replace("_", "-").title(): text for name, text in headers.items()}
         return Response(status=status, body=dumps(value) + b"\n", headers=named)
 
@@ -110,7 +113,10 @@ class Exchange(ConfigRoutes):
         self.nonces = Nonces()
 
     async def answer(self, req: Request, p: Place, work: Callable[[Directory], Awaitable[Response]]) -> Response:
-        """Return the response of ``work``, or raise its problem. Both contain a nonce for the next request."""
+        """Call ``work`` with the request's ACME directory, and add Replay-Nonce and Link headers to its response.
+
+        An InvalidRequest is raised again as a Problem, whose response also has a fresh nonce.
+        """
         settings = await self.acme_settings(req.storage)
         headers = {"Replay-Nonce": self.nonces.issue()}
         try:
@@ -129,6 +135,7 @@ class Exchange(ConfigRoutes):
         return response
 
     def refusal(self, path: str, error: CaveauError) -> Response | None:
+        """Format a rate limit error as an ACME problem document. Returns None unless ``path`` is for ACME clients."""
         _, acme, resource = f"/{path}".partition("/acme/")
         if not acme or resource.startswith(_FOR_ADMINISTRATORS):
             return None
@@ -137,7 +144,9 @@ class Exchange(ConfigRoutes):
         return problem.response
 
     async def _directory(self, req: Request, p: Place, settings: AcmeSettings) -> Directory:
-        """Return the directory of a request; raises Problem."""
+        """Resolve the directory, role and issuer from the request path. Raises Problem if they are missing or not
+        allowed.
+        """
         name = p.role or settings.default_role
         if name is None:
             raise Unauthorized("the settings of ACME forbid directories without a role")
@@ -158,7 +167,7 @@ class Exchange(ConfigRoutes):
         return Directory(path, base, role, issuer.id, settings)
 
     async def verified(self, req: Request, p: Signed, directory: Directory) -> Call:
-        """Return the request if it was signed for this URL and is not a replay; raises Problem."""
+        """Verify the request's JWS signature, URL, nonce and account status. Raises Problem if a check fails."""
         if len(req.body) > _LONGEST:
             raise TooLarge(f"a request has at most {_LONGEST >> 10} KiB")
         message = Message.parse(json_object(req.body) if req.body else req.data)
@@ -183,8 +192,8 @@ class Exchange(ConfigRoutes):
 
     async def _account(self, storage: View, directory: Directory, kid: object) -> Account:
         """Return the account with the URL ``kid``; raises AccountDoesNotExist."""
-        start = directory.url("account/")
-        id_ = kid.removeprefix(start) if isinstance(kid, str) and kid.startswith(start) else ""
+        url_prefix = directory.url("account/")
+        id_ = kid.removeprefix(url_prefix) if isinstance(kid, str) and kid.startswith(url_prefix) else ""
         account = await Account.find(storage, id_) if id_ and "/" not in id_ else None
         if account is None or account.directory != directory.path:
             raise AccountDoesNotExist(
@@ -205,42 +214,45 @@ def key_place(directory: str, jwk: Jwk) -> str:
 
 
 def resource(template: str) -> Callable[[Handler], Callable[..., Awaitable[Response]]]:
-    """Declare the handler of signed requests to ``template`` in every directory: ``async (self, call, p)``."""
+    """Return a decorator that registers ``async (self, call, p)`` for signed POSTs to ``template`` in every
+    directory.
+    """
 
-    def mark(handler: Handler) -> Callable[..., Awaitable[Response]]:
+    def decorate(handler: Handler) -> Callable[..., Awaitable[Response]]:
         @functools.wraps(handler)
-        async def answer(self: Exchange, req: Request, p: Any) -> Response:
+        async def wrapper(self: Exchange, req: Request, p: Any) -> Response:
             async def work(directory: Directory) -> Response:
                 return await handler(self, await self.verified(req, p, directory), p)
 
             return await self.answer(req, p, work)
 
-        for place in PLACES:
-            answer = update(place + template, auth=False)(answer)
-        return answer
+        for prefix in PLACES:
+            wrapper = update(prefix + template, auth=False)(wrapper)
+        return wrapper
 
-    return mark
+    return decorate
 
 
 def public(template: str, *, also_head: bool = False, hidden: bool = False) -> Callable[[Any], Any]:
-    """Declare the handler of GET and HEAD in every directory: ``async (self, directory, req, p)``.
+    """Return a decorator that registers ``async (self, directory, req, p)`` for unsigned GETs in every directory.
 
-    It is marked ``writes``, so that the active node answers: only that node accepts its nonces.
+    The route is marked ``writes`` so that the active node handles it: only that node accepts its own nonces.
     """
 
-    def mark(handler: Callable[[Any, Directory, Request, Any], Awaitable[Response]]) -> Any:
+    def decorate(handler: Callable[[Any, Directory, Request, Any], Awaitable[Response]]) -> Any:
         @functools.wraps(handler)
-        async def answer(self: Exchange, req: Request, p: Any) -> Response:
+        async def wrapper(self: Exchange, req: Request, p: Any) -> Response:
             return await self.answer(req, p, lambda directory: handler(self, directory, req, p))
 
-        for place in PLACES:
-            answer = read(place + template, auth=False, writes=True, hidden=hidden)(answer)
+        for prefix in PLACES:
+            wrapper = read(prefix + template, auth=False, writes=True, hidden=hidden)(wrapper)
             if also_head:
-                answer = head(place + template, auth=False, writes=True, hidden=True)(answer)
-        return answer
+                wrapper = head(prefix + template, auth=False, writes=True, hidden=True)(wrapper)
+        return wrapper
 
-    return mark
+    return decorate
 
 
-def missing(what: str) -> Missing:
-    return Missing(f"there is no such {what}, or it is another account's")
+def missing(kind: str) -> Missing:
+    """Return the 404 problem for a resource that does not exist or belongs to another account."""
+    return Missing(f"there is no such {kind}, or it is another account's")

@@ -44,9 +44,9 @@ class FinalizeRoutes(OrderRoutes):
         order.certificate, order.serial = issued.pem, issued.serial
         order.expires = float(int(issued.lifetime.ends))
         self.keep_order(call.storage, order)
-        names_proved = [each["value"] for each in order.identifiers]
-        Certificate(order.serial, order.account, names_proved).save(call.storage)
-        self.system.count_client(call.storage, names_proved)
+        validated_names = [identifier["value"] for identifier in order.identifiers]
+        Certificate(order.serial, order.account, validated_names).save(call.storage)
+        self.system.count_client(call.storage, validated_names)
         return await self.show(call, order)
 
     @resource("order/{order_id:segment}/cert")
@@ -61,11 +61,16 @@ class FinalizeRoutes(OrderRoutes):
 def _names(csr: SigningRequest, order: Order) -> Names:
     """Return the names in ``csr``; raises Problem unless they are exactly those of the order."""
     try:
-        asked = csr.names
+        requested = csr.names
     except InvalidRequest as error:
         raise BadCSR(str(error)) from None
-    hosts = tuple(name.lower() for name in asked.hosts)
-    found = {*hosts, *map(str, asked.addresses), *filter(None, [asked.common_name.lower()])}
-    if asked.emails or asked.uris or asked.others or found != {each["value"] for each in order.identifiers}:
+    hosts = tuple(name.lower() for name in requested.hosts)
+    csr_names = {*hosts, *map(str, requested.addresses), *filter(None, [requested.common_name.lower()])}
+    if (
+        requested.emails
+        or requested.uris
+        or requested.others
+        or csr_names != {identifier["value"] for identifier in order.identifiers}
+    ):
         raise BadCSR("the certificate signing request must have exactly the names of the order")
-    return Names(asked.common_name, hosts, addresses=asked.addresses, source=asked.source)
+    return Names(requested.common_name, hosts, addresses=requested.addresses, source=requested.source)

@@ -83,10 +83,11 @@ class Message:
         if not self.jws.is_signed_with(key, _MACS):
             raise Unauthorized("the external account binding was not made with the key of its kid")
 
-    def _algorithm(self, known: Collection[str]) -> str:
+    def _algorithm(self, allowed: Collection[str]) -> str:
+        """Return the ``alg`` header. Raises BadSignatureAlgorithm if it is not in ``allowed``."""
         name = self.protected.get("alg")
-        if not isinstance(name, str) or name not in known:
-            raise BadSignatureAlgorithm("the algorithm is not one that is allowed here", algorithms=list(known))
+        if not isinstance(name, str) or name not in allowed:
+            raise BadSignatureAlgorithm("the algorithm is not one that is allowed here", algorithms=list(allowed))
         return name
 
 
@@ -118,6 +119,7 @@ def thumbprint(jwk: Jwk) -> str:
 
 
 def _fitting(jwk: Jwk) -> list[str]:
+    """Return the JWS signature algorithms that can be used with this key."""
     return [name for name, kind in _ALGORITHMS.items() if kind == jwk.get("crv", jwk["kty"])]
 
 

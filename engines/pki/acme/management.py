@@ -1,4 +1,4 @@
-"""``acme/mgmt/account/keyid``: administrators see the accounts of ACME clients, and revoke them."""
+"""``acme/mgmt/account/keyid``: the API with which administrators inspect and revoke ACME accounts."""
 
 from __future__ import annotations
 
@@ -57,12 +57,12 @@ class ManagementRoutes(OrderRoutes):
         return _shown(account)
 
     async def _order(self, storage: ReadView, order: Order) -> dict[str, Any]:
-        ends = rfc3339(int(order.expires))
+        expiry = rfc3339(int(order.expires))
         return {
-            "cert_expiry": ends if order.certificate else "",
+            "cert_expiry": expiry if order.certificate else "",
             "cert_serial_number": order.serial,
-            "identifiers": [each["value"] for each in order.identifiers],
-            "order_expiry": ends,
+            "identifiers": [identifier["value"] for identifier in order.identifiers],
+            "order_expiry": expiry,
             "order_id": order.id,
             "status": await self.state(storage, order),
         }

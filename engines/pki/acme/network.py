@@ -1,4 +1,4 @@
-"""DNS look-ups for validation, and the addresses that it may connect to."""
+"""DNS lookups for challenge validation, and the policy for which addresses it may connect to."""
 
 from __future__ import annotations
 
@@ -26,16 +26,15 @@ _HOSTS = Path("/etc/hosts")
 _TRANSLATED = ipaddress.ip_network("64:ff9b::/96")  # IPv4 behind a NAT64 (RFC 6052)
 _PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fd00::/8")
 _OF_CLOUDS = ("fd00:ec2::/32", "fd20:ce::/32")
-"""Private networks in which AWS and Google have the metadata service of each machine."""
+"""Private networks that contain the instance metadata services of AWS and Google Cloud."""
 
 
 class Network:
-    """Look-ups of names, and the check of addresses.
+    """Resolves host names and filters the resulting addresses by the ACME settings.
 
-    resolver   the name server, as address:port; empty: /etc/hosts, and the name servers of the system
-    allowed    networks that are allowed in addition to public and private addresses
-    only       if not empty, no other networks are allowed
-    excluded   networks that are never allowed
+    ``resolver`` is the name server as address:port; if empty, /etc/hosts and the system's name servers are used. The
+    networks in ``allowed`` are permitted in addition to public and private addresses. If ``only`` is not empty, no
+    other networks are permitted. The networks in ``excluded`` are never permitted.
     """
 
     def __init__(
@@ -51,14 +50,14 @@ class Network:
         Callers connect to these addresses, and not to the name: a second look-up could return others.
         """
         try:
-            found = [str(ipaddress.ip_address(host))]
+            resolved = [str(ipaddress.ip_address(host))]
         except ValueError:
-            found = [] if self._server else await asyncio.to_thread(_listed, host)
-            if not self._permitted(found):  # such as 127.0.1.1, which Debian lists for the machine itself
-                found += [record.address for kind in ("A", "AAAA") for record in await self._ask(host, kind) or ()]
-            if not found:
+            resolved = [] if self._server else await asyncio.to_thread(_listed, host)
+            if not self._permitted(resolved):  # such as 127.0.1.1, which Debian lists for the machine itself
+                resolved += [record.address for kind in ("A", "AAAA") for record in await self._ask(host, kind) or ()]
+            if not resolved:
                 raise DnsFailed(f"{host} has no address in DNS") from None
-        if not (permitted := self._permitted(found)):
+        if not (permitted := self._permitted(resolved)):
             raise ConnectionFailed(
                 f"{host} is at an address that validation may not connect to; see allowed_addresses, "
                 "challenge_permitted_ip_ranges and challenge_excluded_ip_ranges of config/acme"
@@ -84,12 +83,13 @@ class Network:
             raise DnsFailed(f"looking up {kind} of {name} failed: {type(error).__name__}") from None
 
     def _permitted(self, addresses: Iterable[str]) -> list[str]:
+        """Return the addresses that challenge validation may connect to."""
         return [
-            each
-            for each in addresses
-            if not any(address_in(form, self._excluded) for form in _forms(each))
-            and (not self._only or any(address_in(form, self._only) for form in _forms(each)))
-            and (address_in(each, self._allowed) or _is_allowed_by_default(each))
+            address
+            for address in addresses
+            if not any(address_in(form, self._excluded) for form in _forms(address))
+            and (not self._only or any(address_in(form, self._only) for form in _forms(address)))
+            and (address_in(address, self._allowed) or _is_allowed_by_default(address))
         ]
 
 
@@ -114,10 +114,10 @@ def _listed(host: str) -> list[str]:
 
 
 def _forms(address: str) -> list[str]:
-    """An address, and the IPv4 address to which a NAT64 translates it."""
+    """Return ``address`` and, if it is a NAT64 address, the IPv4 address that it embeds."""
     with suppress(ValueError):
-        if (found := ipaddress.ip_address(address)) in _TRANSLATED:
-            return [address, str(ipaddress.IPv4Address(int(found) & 0xFFFFFFFF))]
+        if (parsed := ipaddress.ip_address(address)) in _TRANSLATED:
+            return [address, str(ipaddress.IPv4Address(int(parsed) & 0xFFFFFFFF))]
     return [address]
 
 
@@ -141,11 +141,13 @@ def _is_allowed_by_default(text: str) -> bool:
 
 
 def is_own(address: Address) -> bool:
-    """Return whether this machine has an address: no other can be bound. (Linux can be configured to bind any. Then all
-    private addresses count as its own.)"""
-    with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as made:
+    """Return whether ``address`` belongs to this machine, by trying to bind to it.
+
+    If Linux is configured to allow non-local binds, every private address counts as local.
+    """
+    with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as probe:
         try:
-            made.bind((str(address), 0))
+            probe.bind((str(address), 0))
         except OSError:
             return False
     return True

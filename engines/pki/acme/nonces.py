@@ -11,12 +11,15 @@ from ....framework.base64text import for_url
 from .jws import decode
 from .problems import BadNonce, Problem
 
-_REMEMBERED = 65_536  # used nonces; older ones are no longer valid
-_NUMBER = 8  # bytes
+_REMEMBERED = 65_536  # Nonces older than the tracked ones are rejected.
+_NUMBER = 8
 
 
 class Nonces:
-    """A nonce is a number with its HMAC. The key exists only in memory, so sealing the server ends all nonces."""
+    """Issues and checks nonces, each a counter value with its HMAC.
+
+    The HMAC key exists only in memory, so sealing the server invalidates all nonces.
+    """
 
     def __init__(self, remembered: int = _REMEMBERED) -> None:
         self._key = secrets.token_bytes(32)
@@ -31,8 +34,12 @@ class Nonces:
         return for_url(number + self._mac(number))
 
     def spend(self, nonce: object, request: str) -> None:
-        """Raise BadNonce unless ``nonce`` was issued here and no other request has used it. ``request``: id of the
-        request, whose transaction may run several times."""
+        """Mark ``nonce`` as used. Raises BadNonce if it was not issued here, is too old, or was used by another
+        request.
+
+        ``request`` is the request ID. The same request may present the nonce again, because its transaction can be
+        retried.
+        """
         try:
             raw = decode(nonce)
         except Problem:

@@ -36,7 +36,7 @@ from .records import (
 )
 from .renewal import serial_of
 
-LIFETIME = 86400.0  # seconds in which an order has to be finished
+LIFETIME = 86400.0  # An order must be finalized within this time.
 ORDER = "acme-order/"
 """Prefix of the ids under which the removal of orders is scheduled."""
 _MOST_NAMES = 100
@@ -66,13 +66,13 @@ class OrderRoutes(Exchange):
     @resource("new-order")
     async def new_order(self, call: Call, p: Signed) -> Response:
         """Order a certificate. The client must then prove that it controls each name."""
-        account, wanted, now = call.owner, call.load(NewOrder), self.clock.time()
-        if wanted.notBefore:
+        account, payload, now = call.owner, call.load(NewOrder), self.clock.time()
+        if payload.notBefore:
             raise Problem("notBefore is not supported: certificates begin when they are made")
-        identifiers = _identifiers(wanted.identifiers)
-        _check_allowed(identifiers, await self.role_of(call, wanted.notAfter))
-        order = Order(account.id, new_id(), now + LIFETIME, identifiers, [], wanted.notAfter, wanted.replaces)
-        if wanted.replaces:
+        identifiers = _identifiers(payload.identifiers)
+        _check_allowed(identifiers, await self.role_of(call, payload.notAfter))
+        order = Order(account.id, new_id(), now + LIFETIME, identifiers, [], payload.notAfter, payload.replaces)
+        if payload.replaces:
             await self._replace(call.storage, order)
         for identifier in identifiers:
             authorization = _authorization(order, identifier)
@@ -84,13 +84,15 @@ class OrderRoutes(Exchange):
         return await self.show(call, order, 201)
 
     async def _replace(self, storage: View, order: Order) -> None:
-        """Record that an order replaces a certificate (RFC 9773 section 5). Raises AlreadyReplaced.
+        """Record that an order replaces a certificate (RFC 9773 section 5). Raises AlreadyReplaced if another order
+        does.
 
-        The RFC recommends to refuse an order if the certificate is unknown, or that of another account. But lego and
-        others then never renew it, for example after they had to create a new account. So it is not recorded instead.
+        The RFC recommends rejecting the order if the certificate is unknown or belongs to another account. But lego and
+        other clients would then never renew it, for example after registering a new account. The ``replaces`` field is
+        ignored instead.
         """
         certificate = await Certificate.find(storage, serial_of(order.replaces))
-        names = {each["value"] for each in order.identifiers}
+        names = {identifier["value"] for identifier in order.identifiers}
         if certificate is None or certificate.account != order.account or not names & {*certificate.names}:
             order.replaces = ""
             return
@@ -112,21 +114,23 @@ class OrderRoutes(Exchange):
         return call.json({"orders": [call.directory.url(f"order/{id_}") for id_ in ids]})
 
     async def role_of(self, call: Call, not_after: str) -> RoleFields:
-        """Return the role for signing a certificate. ``not_after``: as the client requests it. Raises InvalidRequest.
+        """Return the directory's role, adjusted for ACME and for the ``not_after`` that the client requested.
 
-        The certificate ends with its issuer at the latest, because most clients cannot ask for a shorter time.
+        The validity is capped at the issuer's expiry, because most clients cannot request a shorter one. Raises
+        InvalidRequest if the validity is not allowed or the issuer cannot sign.
         """
         directory = call.directory
-        changes: dict[str, Any] = {"require_cn": False, "no_store": False}  # clients revoke what is stored
-        if not_after and directory.role.not_after_bound in ("", "permit"):  # refuse what is later than max_ttl
+        # Clients can only revoke stored certificates.
+        changes: dict[str, Any] = {"require_cn": False, "no_store": False}
+        if not_after and directory.role.not_after_bound in ("", "permit"):  # Reject a notAfter beyond max_ttl.
             changes |= {"not_after_bound": "ttl-limited", "ttl": sys.maxsize}
         if not directory.settings.allow_role_ext_key_usage:
             changes |= _FOR_SERVERS
         role = RoleFields(**{name: getattr(directory.role, name) for name in RoleFields.specs} | changes)
         issuer, _ = (await self.authorities(call.storage)).signer(directory.issuer, self.clock.time())
-        wishes: Any = Wishes(not_after=not_after)
-        now, longest = self.clock.time(), directory.settings.max_ttl or math.inf
-        role.not_after = rfc3339(min(lifetime(wishes, role, self.lifetimes(), now).ends, issuer.ends, now + longest))
+        validity: Any = Wishes(not_after=not_after)
+        now, max_ttl = self.clock.time(), directory.settings.max_ttl or math.inf
+        role.not_after = rfc3339(min(lifetime(validity, role, self.lifetimes(), now).ends, issuer.ends, now + max_ttl))
         return role
 
     async def need_order(self, call: Call, p: OrderId) -> Order:
@@ -140,15 +144,16 @@ class OrderRoutes(Exchange):
         """Return the status of an order, which depends on its authorizations (section 7.1.6)."""
         if order.certificate:
             return VALID
-        found = [await Authorization.find(storage, order.account, id_) for id_ in order.authorizations]
-        states = {INVALID if each is None else each.status for each in found}
+        authorizations = [await Authorization.find(storage, order.account, id_) for id_ in order.authorizations]
+        states = {INVALID if authorization is None else authorization.status for authorization in authorizations}
         if order.expires <= self.clock.time() or states - {PENDING, VALID}:
             return INVALID
         return PENDING if PENDING in states else READY
 
     async def show(self, call: Call, order: Order, status: int = 200) -> Response:
+        """Build the response that contains the ACME order object."""
         url = call.directory.url
-        shown: dict[str, Any] = {
+        body: dict[str, Any] = {
             "status": await self.state(call.storage, order),
             "expires": rfc3339(int(order.expires)),
             "identifiers": order.identifiers,
@@ -156,12 +161,12 @@ class OrderRoutes(Exchange):
             "finalize": url(f"order/{order.id}/finalize"),
         }
         if order.not_after:
-            shown["notAfter"] = order.not_after
+            body["notAfter"] = order.not_after
         if order.replaces:
-            shown["replaces"] = order.replaces
+            body["replaces"] = order.replaces
         if order.certificate:
-            shown["certificate"] = url(f"order/{order.id}/cert")
-        return call.json(shown, status, location=url(f"order/{order.id}"))
+            body["certificate"] = url(f"order/{order.id}/cert")
+        return call.json(body, status, location=url(f"order/{order.id}"))
 
     def keep_order(self, storage: View, order: Order) -> None:
         """Save an order, and schedule its removal."""
@@ -170,6 +175,7 @@ class OrderRoutes(Exchange):
             system.schedule(storage, order.expires, f"{ORDER}{order.account}/{order.id}")
 
     async def due(self, storage: View, id: str) -> None:
+        """Delete an expired order when its scheduled removal is due. Other IDs are passed to the base class."""
         if not id.startswith(ORDER):
             return await super().due(storage, id)
         order = await Order.find(storage, *id.removeprefix(ORDER).split("/"))
@@ -192,8 +198,10 @@ async def forget(storage: View, order: Order) -> None:
 
 
 def _check_allowed(identifiers: list[dict[str, str]], role: RoleFields) -> None:
-    """Raise RejectedIdentifier for a name that the role would refuse later."""
-    values = {kind: [each["value"] for each in identifiers if each["type"] == kind] for kind in _CHALLENGES}
+    """Raise RejectedIdentifier for a name that the role would reject at finalization."""
+    values = {
+        kind: [identifier["value"] for identifier in identifiers if identifier["type"] == kind] for kind in _CHALLENGES
+    }
     names = Names(hosts=tuple(values["dns"]), addresses=addresses(values["ip"]), source="ACME")
     try:
         check(names, role, role.allowed_domains, role.allowed_uri_sans, "")
@@ -202,6 +210,7 @@ def _check_allowed(identifiers: list[dict[str, str]], role: RoleFields) -> None:
 
 
 def _authorization(order: Order, identifier: dict[str, str]) -> Authorization:
+    """Create a pending authorization with the challenges that apply to ``identifier``."""
     kind, value = identifier["type"], identifier["value"]
     wildcard = value.startswith("*.")
     types = ("dns-01",) if wildcard else _CHALLENGES[kind]
@@ -215,20 +224,22 @@ def _authorization(order: Order, identifier: dict[str, str]) -> Authorization:
     )
 
 
-def _identifiers(given: list[Any]) -> list[dict[str, str]]:
+def _identifiers(identifiers: list[Any]) -> list[dict[str, str]]:
     """Return the identifiers in canonical form, without duplicates; raises Problem."""
-    if not 0 < len(given) <= _MOST_NAMES:
+    if not 0 < len(identifiers) <= _MOST_NAMES:
         raise Problem(f"an order has 1 to {_MOST_NAMES} identifiers")
-    found: dict[tuple[str, str], dict[str, str]] = {}
-    for each in given:
-        kind, value = (each.get("type"), each.get("value")) if isinstance(each, dict) else (None, None)
+    unique: dict[tuple[str, str], dict[str, str]] = {}
+    for identifier in identifiers:
+        kind, value = (
+            (identifier.get("type"), identifier.get("value")) if isinstance(identifier, dict) else (None, None)
+        )
         if not isinstance(kind, str) or not isinstance(value, str):
             raise Problem("an identifier is an object with type and value")
         if kind not in _CHALLENGES:
             raise UnsupportedIdentifier(f"identifiers are of type {' or '.join(_CHALLENGES)}")
         value = _address(value) if kind == "ip" else _name(value)
-        found[kind, value] = {"type": kind, "value": value}
-    return list(found.values())
+        unique[kind, value] = {"type": kind, "value": value}
+    return list(unique.values())
 
 
 def _address(text: str) -> str:

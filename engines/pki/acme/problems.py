@@ -13,14 +13,14 @@ _TYPES = "urn:ietf:params:acme:error:"
 
 
 class Problem(InvalidRequest):
-    """An ACME error. ``more``: additional members of the document; ``headers``: headers of the response."""
+    """An ACME error. Keyword arguments become extra members of the problem document; ``headers`` go in the response."""
 
     type: ClassVar[str] = "malformed"
     headers: Mapping[str, str] = {}
 
-    def __init__(self, detail: str, **more: Any) -> None:
+    def __init__(self, detail: str, **extra_members: Any) -> None:
         super().__init__(detail)
-        self.more = more
+        self.more = extra_members
 
     @property
     def document(self) -> dict[str, Any]:

@@ -25,7 +25,7 @@ DEACTIVATED, REVOKED = "deactivated", "revoked"
 
 
 class Record:
-    """A stored object. ``place``: the prefix of the keys of its kind."""
+    """A stored ACME object. ``prefix`` is the storage key prefix for its type."""
 
     place = ""
 
@@ -47,8 +47,11 @@ class Record:
 
 @dataclass(slots=True)
 class EabKey(Record):
-    """A key for one external account binding (RFC 8555 section 7.3.4). ``directory``: path of the directory that it is
-    valid for; ``secret``: the key as clients get it."""
+    """A single-use key for external account binding (RFC 8555 section 7.3.4).
+
+    ``directory`` is the path of the ACME directory that it is valid for, and ``secret`` is the key as given to the
+    client.
+    """
 
     place = "acme/eab/"
     id: str
@@ -62,7 +65,7 @@ class EabKey(Record):
         return self.place + self.id
 
     def describe(self) -> dict[str, str]:
-        """What an account remembers of the key, which is deleted when it is used."""
+        """Return the key's metadata, which the account keeps after the key has been used and deleted."""
         directory = self.directory.removesuffix("directory")
         return {
             "eab_id": self.id, "created_time": self.created_on, "directory": directory, "key_type": self.key_type
@@ -71,9 +74,12 @@ class EabKey(Record):
 
 @dataclass(slots=True)
 class Account(Record):
-    """``directory``: path of the directory; ``binding``: the external account binding as the client sent it; ``eab``:
-    the key for that, as administrators see it. ``seen`` is when it last had an order or certificate. Times are in
-    seconds since the epoch; 0 if unknown, or if the account is not revoked."""
+    """An ACME account in the directory at the path ``directory``.
+
+    ``binding`` is the external account binding as the client sent it, and ``eab`` is the metadata of its key. ``seen``
+    is when the account last had an order or certificate. Times are in seconds since the epoch, or 0 if unknown or not
+    applicable.
+    """
 
     place = "acme/accounts/"
     id: str
@@ -98,8 +104,10 @@ class Account(Record):
 
 @dataclass(slots=True)
 class Order(Record):
-    """``expires``: when the order is removed, in seconds since the epoch; ``not_after``: as the client wrote it;
-    ``certificate``: PEM, with its chain."""
+    """An ACME order, which is deleted at ``expires`` (seconds since the epoch).
+
+    ``not_after`` is the client's original string, and ``certificate`` is the issued chain in PEM.
+    """
 
     place = "acme/orders/"
     account: str
@@ -119,7 +127,9 @@ class Order(Record):
 
 @dataclass(slots=True)
 class Challenge:
-    """``validated``: time in RFC 3339; ``error``: problem document of the last attempt."""
+    """An ACME challenge. ``validated`` is an RFC 3339 time, and ``error`` is the problem document of the last
+    attempt.
+    """
 
     type: str
     token: str
@@ -130,7 +140,7 @@ class Challenge:
 
 @dataclass(slots=True)
 class Authorization(Record):
-    """``attempts``: how many times the validation has failed."""
+    """An ACME authorization for one identifier. ``attempts`` counts the failed validations."""
 
     place = "acme/authorizations/"
     account: str
@@ -144,7 +154,8 @@ class Authorization(Record):
 
     def __post_init__(self) -> None:
         self.challenges = [
-            each if isinstance(each, Challenge) else from_stored(Challenge, each) for each in self.challenges
+            challenge if isinstance(challenge, Challenge) else from_stored(Challenge, challenge)
+            for challenge in self.challenges
         ]
 
     @property
@@ -152,7 +163,7 @@ class Authorization(Record):
         """The challenge that is being validated."""
         if self.status != PENDING:  # such as deactivated during the validation
             return None
-        return next((each for each in self.challenges if each.status == PROCESSING), None)
+        return next((challenge for challenge in self.challenges if challenge.status == PROCESSING), None)
 
     @property
     def key(self) -> str:
@@ -161,7 +172,7 @@ class Authorization(Record):
 
 @dataclass(slots=True)
 class Certificate(Record):
-    """``account``: id of the account that ordered it; ``replaced_by``: id of the order that replaces it (RFC 9773)."""
+    """Links an issued certificate to the account that ordered it and to the order that replaces it (RFC 9773)."""
 
     place = "acme/certificates/"
     serial: str

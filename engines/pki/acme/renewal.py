@@ -17,8 +17,8 @@ from .exchange import Directory, Exchange, Place, missing, public
 from .jws import decode
 from .problems import Problem
 
-_CHECK_AGAIN = 6 * 3600  # seconds
-_BEGIN, _END = 2 / 3, 5 / 6  # of the life of a certificate
+_CHECK_AGAIN = 6 * 3600
+_BEGIN, _END = 2 / 3, 5 / 6  # Fractions of the certificate's lifetime.
 
 
 class CertificateId(Place):
@@ -35,11 +35,11 @@ class RenewalRoutes(Exchange):
         certificate = await self.stored_certificate(req.storage, serial)
         if certificate is None or certificate_id(certificate) != p.certificate_id:
             raise missing("certificate")
-        begun = certificate.not_valid_before_utc.timestamp()
-        life = certificate.not_valid_after_utc.timestamp() - begun
-        start, end = begun + _BEGIN * life, begun + _END * life
+        not_before = certificate.not_valid_before_utc.timestamp()
+        lifetime = certificate.not_valid_after_utc.timestamp() - not_before
+        start, end = not_before + _BEGIN * lifetime, not_before + _END * lifetime
         if (revocation := await self.revocation(req.storage, storage_name(serial))) is not None:
-            start, end = begun, max(begun + 1, revocation.time)  # in the past: renew it now
+            start, end = not_before, max(not_before + 1, revocation.time)  # in the past: renew it now
         return Response(
             body=dumps({"suggestedWindow": {"start": rfc3339(int(start)), "end": rfc3339(int(end))}}),
             headers={"Retry-After": str(_CHECK_AGAIN)},

@@ -17,7 +17,7 @@ from .jws import decode, public_key
 from .problems import AlreadyRevoked, BadRevocationReason, Problem, Unauthorized
 from .records import Certificate
 
-_REASONS = {0, *REASONS}  # the others are not for certificates of servers
+_REASONS = {0, *REASONS}  # The other reason codes do not apply to server certificates.
 
 
 class Revocation(Params):
@@ -29,11 +29,11 @@ class RevocationRoutes(Exchange):
     @resource("revoke-cert")
     async def revoke_cert(self, call: Call, p: Signed) -> Response:
         """Revoke a certificate of this mount."""
-        wanted = call.load(Revocation)
-        if wanted.reason not in _REASONS:
+        payload = call.load(Revocation)
+        if payload.reason not in _REASONS:
             raise BadRevocationReason(f"reason is one of {', '.join(map(str, sorted(_REASONS)))}")
         try:
-            certificate = x509.load_der_x509_certificate(decode(wanted.certificate))
+            certificate = x509.load_der_x509_certificate(decode(payload.certificate))
         except DAMAGED:
             raise Problem("certificate is not a certificate in DER") from None
         serial = serial_text(certificate.serial_number)
@@ -48,5 +48,5 @@ class RevocationRoutes(Exchange):
             raise Unauthorized("a certificate is revoked by the account that ordered it, or with its own key")
         if await self.revocation(call.storage, storage_name(serial)) is not None:
             raise AlreadyRevoked("the certificate is revoked already")
-        await self.revoke_serial(call.storage, serial, wanted.reason)
+        await self.revoke_serial(call.storage, serial, payload.reason)
         return Response(body=b"")

@@ -1,4 +1,4 @@
-"""Validates challenges in the background. Failed attempts are repeated, because DNS changes take a while."""
+"""Validates challenges in the background. Failed attempts are retried, because DNS changes take time to propagate."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from .records import INVALID, VALID, Account, Authorization
 _log = logging.getLogger(__name__)
 _PREFIX = "acme-validation/"
 """Prefix of the ids under which attempts are scheduled."""
-_PAUSES = (2.0, 5.0, 10.0)  # seconds between attempts
-_SECONDS = 20.0  # time limit of an attempt
+_PAUSES = (2.0, 5.0, 10.0)
+_SECONDS = 20.0
 _AT_ONCE = 64
 _BUSY_SECONDS = 2.0
-_LOST_SECONDS = 60.0  # after which an attempt is repeated if the server stopped during it
+_LOST_SECONDS = 60.0  # An attempt is retried after this time if the server stopped during it.
 
 
 class Validation(Exchange):
@@ -37,13 +37,14 @@ class Validation(Exchange):
             task.cancel()
         await super().cleanup()
 
-    def begin(self, storage: View, authorization: Authorization, pause: float = 0.0) -> None:
-        """Schedule an attempt to validate the chosen challenge, ``pause`` seconds from now."""
+    def begin(self, storage: View, authorization: Authorization, delay: float = 0.0) -> None:
+        """Schedule an attempt to validate the active challenge ``delay`` seconds from now."""
         if (system := self.context.system) is not None:
-            when = self.clock.time() + pause
+            when = self.clock.time() + delay
             system.schedule(storage, when, f"{_PREFIX}{authorization.account}/{authorization.id}")
 
     async def due(self, storage: View, id: str) -> None:
+        """Start a scheduled validation in a background task, or postpone it if too many are running."""
         if not id.startswith(_PREFIX):
             return await super().due(storage, id)
         authorization = await Authorization.find(storage, *id.removeprefix(_PREFIX).split("/"))
@@ -87,6 +88,7 @@ class Validation(Exchange):
             _log.warning("the outcome of an ACME challenge was not stored, and it is validated again: %s", error)
 
     async def _settle(self, storage: View, ids: tuple[str, str], problem: Problem | None) -> None:
+        """Store the result of a validation attempt: mark the challenge valid, schedule a retry, or mark it invalid."""
         authorization = await Authorization.find(storage, *ids)
         if authorization is None or (challenge := authorization.chosen) is None:
             return

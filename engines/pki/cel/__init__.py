@@ -1,7 +1,7 @@
-"""OpenBao's CEL roles: instead of fields, a program decides which certificate a client gets.
+"""OpenBao's CEL roles, in which a CEL program instead of role fields decides which certificate a client gets.
 
-``schema`` has the types that programs can use, ``template`` converts their result, ``parsed_csr`` describes signing
-requests to them, and ``roles`` has the routes.
+``schema`` defines the types that programs can use, ``template`` converts their result, ``parsed_csr`` converts CSRs to
+program input, and ``roles`` has the routes.
 """
 
 from .roles import CelRoutes

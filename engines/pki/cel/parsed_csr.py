@@ -1,4 +1,4 @@
-"""Describes signing requests to programs, as ``parsed_csr``. The names are those of OpenBao."""
+"""Converts a CSR to the ``parsed_csr`` variable of CEL programs, with OpenBao's field names."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _KEYS = {"rsa": "RSA", "ec": "ECDSA", "ed25519": "Ed25519", "mldsa": "ML-DSA"}
 
 
 def described(request: SigningRequest) -> dict[str, Any]:
-    """Return the contents of ``request``. Raises InvalidRequest."""
+    """Return the ``parsed_csr`` value for a CSR. Raises InvalidRequest if the CSR is malformed."""
 
-    def named(kind: Any) -> list[Any]:
+    def sans_of_type(kind: Any) -> list[Any]:
         return names.value.get_values_for_type(kind) if names else []
 
     csr, names = request.csr, request.alternative_names
@@ -32,10 +32,10 @@ def described(request: SigningRequest) -> dict[str, Any]:
     subject["CommonName"] = (_values(request.name, NameOID.COMMON_NAME) or [""])[-1]
     subject["SerialNumber"] = (_values(request.name, NameOID.SERIAL_NUMBER) or [""])[-1]
     return {
-        "DNSNames": named(x509.DNSName),
-        "EmailAddresses": named(x509.RFC822Name),
-        "Extensions": {each.oid.dotted_string: each.value.public_bytes() for each in request.extensions},
-        "IPAddresses": [str(each) for each in named(x509.IPAddress)],
+        "DNSNames": sans_of_type(x509.DNSName),
+        "EmailAddresses": sans_of_type(x509.RFC822Name),
+        "Extensions": {extension.oid.dotted_string: extension.value.public_bytes() for extension in request.extensions},
+        "IPAddresses": [str(address) for address in sans_of_type(x509.IPAddress)],
         "PublicKeyAlgorithm": _KEYS[kind(request.key)[0]],
         "Raw": csr.public_bytes(Encoding.DER),
         "RawSubject": request.subject.public_bytes(),
@@ -44,17 +44,17 @@ def described(request: SigningRequest) -> dict[str, Any]:
         "Signature": csr.signature,
         "SignatureAlgorithm": _signature(csr, _KEYS[kind(request.key)[0]]),
         "Subject": subject,
-        "URIs": named(x509.UniformResourceIdentifier),
+        "URIs": sans_of_type(x509.UniformResourceIdentifier),
         "Version": 0,
     }
 
 
 def _values(name: x509.Name, oid: x509.ObjectIdentifier) -> list[str]:
-    return [str(each.value) for each in name.get_attributes_for_oid(oid)]
+    return [str(attribute.value) for attribute in name.get_attributes_for_oid(oid)]
 
 
 def _signature(csr: x509.CertificateSigningRequest, type_: str) -> str:
-    """Return a name such as ``ECDSA-SHA256`` or ``SHA256-RSA``. ``type_``: type of the key."""
+    """Return the name of the CSR's signature algorithm, such as ``ECDSA-SHA256``. ``type_`` is the key algorithm."""
     hash_ = csr.signature_hash_algorithm
     if hash_ is None:
         return type_

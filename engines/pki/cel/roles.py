@@ -82,7 +82,7 @@ class CelRoutes(CelEngine, Issuing):
 
     @patch("cel/roles/{name}")
     async def patch_cel_role(self, req: Request, p: CelRole) -> dict[str, Any]:
-        """Change the program of a role. Parts that are missing stay as they are."""
+        """Update the program of a role. Omitted parts keep their values."""
         stored = await self.cel_role(req.storage, p.name)
         if stored is None:
             raise InvalidRequest("Unable to fetch cel role entry to patch")
@@ -120,7 +120,9 @@ class CelRoutes(CelEngine, Issuing):
         return stored
 
     async def _decide(self, program: Mapping[str, Any], p: Wanted, csr: dict[str, Any]) -> template.Values:
-        """Run the program of a role. Returns its ``ValidationOutput``. Raises InvalidRequest if it refuses."""
+        """Run a role's CEL program and return its ``ValidationOutput``. Raises InvalidRequest if it denies the
+        request.
+        """
         inputs = {"request": {**p.extra, "role": p.role}, "parsed_csr": csr}
         result = await self.programs.evaluate(program, self.clock.time(), inputs)
         if isinstance(result, str) and result:
@@ -132,29 +134,33 @@ class CelRoutes(CelEngine, Issuing):
         return result.value
 
     async def _issue(self, req: Request, output: template.Values, key: PublicKey, identifier: bytes) -> Issued:
-        asked: template.Values = output["template"]
+        """Sign the certificate that a CEL program's output describes, and store it unless ``no_store`` is set."""
+        cert_template: template.Values = output["template"]
         authorities = await self.authorities(req.storage)
         issuer, _ = authorities.signer(output.get("issuer_ref", "default"), self.clock.time())
-        wishes: Any = Wishes(not_before=asked.get("NotBefore", ""), not_after=asked.get("NotAfter", ""))
-        valid = lifetime(wishes, RoleFields(), self.lifetimes(), self.clock.time())
-        subject, names = template.subject_and_names(asked)
-        found = template.replaced([*names, *template.extensions(asked)], template.further(asked))
-        for each, _ in found:
-            if isinstance(each, x509.BasicConstraints) and each.ca:
-                path_length(issuer.certificate, -1 if each.path_length is None else each.path_length)
-        plan = CertificateTemplate(
-            subject, key, within(valid, issuer.ends, issuer.leaf_not_after_behavior), found, identifier
+        requested: Any = Wishes(
+            not_before=cert_template.get("NotBefore", ""), not_after=cert_template.get("NotAfter", "")
+        )
+        validity = lifetime(requested, RoleFields(), self.lifetimes(), self.clock.time())
+        subject, names = template.subject_and_names(cert_template)
+        extensions = template.replaced([*names, *template.extensions(cert_template)], template.further(cert_template))
+        for extension, _ in extensions:
+            if isinstance(extension, x509.BasicConstraints) and extension.ca:
+                path_length(issuer.certificate, -1 if extension.path_length is None else extension.path_length)
+        to_sign = CertificateTemplate(
+            subject, key, within(validity, issuer.ends, issuer.leaf_not_after_behavior), extensions, identifier
         )
         bits = int(output.get("signature_bits", 0))
-        issued = await self.sign_plan(req.storage, authorities, issuer, plan, bits, pss=output.get("use_pss", False))
+        issued = await self.sign_plan(req.storage, authorities, issuer, to_sign, bits, pss=output.get("use_pss", False))
         if not output.get("no_store"):
             self.keep(req.storage, issued.serial, issued.der)
         return issued
 
     def _answer_by_cel(self, issued: Issued, output: template.Values, p: Wanted, private: dict[str, str]) -> Response:
+        """Build the response for a certificate issued by a CEL role, with a lease if the program requested one."""
         data = responses.issued(issued, "pem", private, without_roots=p.remove_roots_from_chain)
         lease = None
         if output.get("generate_lease") and not output.get("no_store"):
-            left = int(data["expiration"] - self.clock.time())
-            lease = Lease("certificate", left, left, renewable=False, internal={"serial_number": issued.serial})
+            ttl = int(data["expiration"] - self.clock.time())
+            lease = Lease("certificate", ttl, ttl, renewable=False, internal={"serial_number": issued.serial})
         return Response(data=data, warnings=[*issued.warnings, *output.get("warnings", ())], lease=lease)

@@ -1,6 +1,7 @@
-"""The types that programs can use, with OpenBao's names.
+"""The types that CEL programs can use, with OpenBao's names.
 
-Fields that OpenBao accepts but ignores are missing, such as ``InhibitAnyPolicy``: programs that set them are refused.
+Fields that OpenBao accepts but ignores, such as ``InhibitAnyPolicy``, are omitted, so programs that set them are
+rejected.
 """
 
 from __future__ import annotations

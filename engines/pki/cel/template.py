@@ -16,7 +16,7 @@ from ..names import Names, addresses, alternative_names, is_oid, uris
 from ..x509_extensions import Extensions
 
 Values = Mapping[str, Any]
-"""A message. Fields without a value are missing; bytes are in base64, and some numbers are texts."""
+"""A CEL message as a mapping. Unset fields are omitted, bytes are in base64, and some numbers are strings."""
 
 _SUBJECT = {
     "Country": "country", "Organization": "organization", "OrganizationUnit": "ou", "Locality": "locality",
@@ -30,85 +30,91 @@ _SET_ELSEWHERE = {
 
 def subject_and_names(template: Values) -> tuple[x509.Name, Extensions]:
     """Return the subject, and the extension with the alternative names."""
-    asked: Values = template.get("Subject", {})
-    attributes = {field: asked.get(name, []) for name, field in _SUBJECT.items()}
-    found = alternative_names([*template.get("DNSNames", ()), *template.get("EmailAddresses", ())])
-    if found.warnings:
-        raise InvalidRequest(found.warnings[0])
-    given = addresses(str(_address(each)) for each in template.get("IPAddresses", ()))
+    requested: Values = template.get("Subject", {})
+    attributes = {field: requested.get(name, []) for name, field in _SUBJECT.items()}
+    sans = alternative_names([*template.get("DNSNames", ()), *template.get("EmailAddresses", ())])
+    if sans.warnings:
+        raise InvalidRequest(sans.warnings[0])
+    ip_sans = addresses(str(_address(address)) for address in template.get("IPAddresses", ()))
     names = Names(
-        asked.get("CommonName", ""), found.hosts, found.emails, (*found.addresses, *given),
-        uris([*map(_url, template.get("URIs", ()))]), serial_number=asked.get("SerialNumber", ""),
+        requested.get("CommonName", ""), sans.hosts, sans.emails, (*sans.addresses, *ip_sans),
+        uris([*map(_url, template.get("URIs", ()))]), serial_number=requested.get("SerialNumber", ""),
     )  # fmt: skip
     subject_name = subject.build(subject.attributes(attributes), names)
     return subject_name, certificate_builder.alternative_names(names, subject_name)
 
 
 def extensions(template: Values) -> Extensions:
-    """Return the other extensions. ``ExtraExtensions`` replace those that other fields define."""
-    found: list[tuple[x509.ExtensionType, bool]] = []
+    """Return the key usage, basic constraints, name constraints and policy extensions that the template defines."""
+    result: list[tuple[x509.ExtensionType, bool]] = []
     bits = template.get("KeyUsage", 0)
     usage = x509_extensions.key_usage(
         tuple(name for bit, name in enumerate(x509_extensions.KEY_USAGES) if bits >> bit & 1)
     )
     if usage is not None:
-        found.append((usage, True))
+        result.append((usage, True))
     if extended := _extended(template):
-        found.append((x509.ExtendedKeyUsage(extended), False))
+        result.append((x509.ExtendedKeyUsage(extended), False))
     if template.get("BasicConstraintsValid"):
-        found.append((_constraints(template), True))
+        result.append((_constraints(template), True))
     permitted, excluded = _subtrees(template, "Permitted"), _subtrees(template, "Excluded")
     if permitted or excluded:
         critical = template.get("PermittedDNSDomainsCritical", False)
-        found.append((x509.NameConstraints(permitted or None, excluded or None), critical))
-    named = [*template.get("Policies", ()), *template.get("PolicyIdentifiers", ())]
-    if oids := dict.fromkeys(_oid(each.get("arc", ())) for each in named):
-        found.append((x509.CertificatePolicies([x509.PolicyInformation(oid, None) for oid in oids]), False))
-    return found
+        result.append((x509.NameConstraints(permitted or None, excluded or None), critical))
+    policies = [*template.get("Policies", ()), *template.get("PolicyIdentifiers", ())]
+    if oids := dict.fromkeys(_oid(policy.get("arc", ())) for policy in policies):
+        result.append((x509.CertificatePolicies([x509.PolicyInformation(oid, None) for oid in oids]), False))
+    return result
 
 
 def further(template: Values) -> Extensions:
-    """Return ``ExtraExtensions``."""
-    found = [
-        (x509.UnrecognizedExtension(_oid(each.get("Id", ())), raw(each, "Value")), each.get("Critical", False))
-        for each in template.get("ExtraExtensions", ())
+    """Return the template's ``ExtraExtensions``. Duplicates and extensions that the issuer sets are rejected."""
+    extras = [
+        (
+            x509.UnrecognizedExtension(_oid(extension.get("Id", ())), raw(extension, "Value")),
+            extension.get("Critical", False),
+        )
+        for extension in template.get("ExtraExtensions", ())
     ]
-    oids = [each.oid for each, _ in found]
+    oids = [extension.oid for extension, _ in extras]
     if {*oids} & _SET_ELSEWHERE or len({*oids}) < len(oids):
         raise InvalidRequest(
             "ExtraExtensions must be different ones, without basic constraints, key identifiers and URLs: these follow"
             " from IsCA, the keys and the settings of the issuer"
         )
-    return found
+    return extras
 
 
-def replaced(found: Extensions, by: Extensions) -> Extensions:
-    """Return ``found`` with the extensions in ``by`` instead of those of the same type."""
-    oids = {each.oid for each, _ in by}
-    return [*(each for each in found if each[0].oid not in oids), *by]
+def replaced(base: Extensions, overrides: Extensions) -> Extensions:
+    """Return ``base`` with ``overrides`` added, replacing any extensions that have the same OID."""
+    oids = {extension.oid for extension, _ in overrides}
+    return [*(extension for extension in base if extension[0].oid not in oids), *overrides]
 
 
 def _extended(template: Values) -> list[x509.ObjectIdentifier]:
-    known = tuple(x509_extensions.EXTENDED.values())
+    standard = tuple(x509_extensions.EXTENDED.values())
     numbers = template.get("ExtKeyUsage", ())
-    if any(not 0 <= number < len(known) for number in numbers):
-        raise InvalidRequest(f"the program returned an unknown ExtKeyUsage: the largest is {len(known) - 1}")
-    own = (_oid(each.get("arc", ())) for each in template.get("UnknownExtKeyUsage", ()))
-    return list(dict.fromkeys([*(known[number] for number in numbers), *own]))
+    if any(not 0 <= number < len(standard) for number in numbers):
+        raise InvalidRequest(f"the program returned an unknown ExtKeyUsage: the largest is {len(standard) - 1}")
+    custom = (_oid(usage.get("arc", ())) for usage in template.get("UnknownExtKeyUsage", ()))
+    return list(dict.fromkeys([*(standard[number] for number in numbers), *custom]))
 
 
 def _constraints(template: Values) -> x509.BasicConstraints:
     if not template.get("IsCA"):
         return x509.BasicConstraints(False, None)
-    most = int(template.get("MaxPathLen", 0))
-    return x509.BasicConstraints(True, most if most > 0 or template.get("MaxPathLenZero") else None)
+    max_path_length = int(template.get("MaxPathLen", 0))
+    return x509.BasicConstraints(
+        True, max_path_length if max_path_length > 0 or template.get("MaxPathLenZero") else None
+    )
 
 
 def _subtrees(template: Values, kind: str) -> list[x509.GeneralName]:
+    """Return the name constraint subtrees of the template. ``kind`` is ``Permitted`` or ``Excluded``."""
     try:
         return [
             *map(x509.DNSName, template.get(f"{kind}DNSDomains", ())),
-            *(x509.IPAddress(_network(each)) for each in template.get(f"{kind}IPRanges", ())),
+            *(x509.IPAddress(_network(ip_range)) for ip_range in template.get(f"{kind}IPRanges", ())),
             *map(x509.RFC822Name, template.get(f"{kind}EmailAddresses", ())),
             *map(x509.UniformResourceIdentifier, template.get(f"{kind}URIDomains", ())),
         ]
@@ -129,6 +135,7 @@ def _network(value: Values) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
 
 
 def _url(value: Values) -> str:
+    """Convert a CEL ``url.URL`` message to a URL string."""
     text = f"{value.get('Scheme', '')}:"
     if opaque := value.get("Opaque"):
         text += opaque
@@ -150,5 +157,5 @@ def _oid(arcs: Iterable[Any]) -> x509.ObjectIdentifier:
 
 
 def raw(values: Values, name: str) -> bytes:
-    """Return a field of type bytes."""
+    """Decode the base64 field ``name`` of a message. Returns empty bytes if it is missing."""
     return b64decode(values.get(name, ""))
