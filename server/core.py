@@ -1,4 +1,4 @@
-"""The server without HTTP, from start to stop. It is sealed, active, or follows the active node of its cluster."""
+"""The server's core, without HTTP. A node is sealed, active, or a standby that follows the active node."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ BUILD_DATE = rfc3339(int(Path(__file__).stat().st_mtime))
 CLUSTER_KEY = "core/cluster"
 _NO_CLUSTER: Final[Mapping[str, str]] = {"cluster_name": "", "cluster_id": ""}
 _MAINTENANCE_SECONDS = 60.0
-_ENDED_BY_SEALING = (400, 500)  # status of errors that occur when sealing closes a connection to another server
+_ENDED_BY_SEALING = (400, 500)  # statuses of errors that occur when sealing closes a connection to another server
 _FOLD_AFTER = 500  # number of requests after which the recorded durations are processed
 
 
@@ -89,7 +89,9 @@ async def _load_cluster(view: ReadView, before: Mapping[str, str]) -> Mapping[st
 
 
 class Core:
-    """A server. The caller opens and closes its physical store."""
+    """The server core: seal state, cluster role and request dispatch. The caller opens and closes the physical
+    store.
+    """
 
     cluster = Setting(lambda: _NO_CLUSTER, _load_cluster, CLUSTER_KEY, known_while_sealed=True)
     cors = Setting.of(Cors, CORS_KEY)
@@ -112,8 +114,11 @@ class Core:
         tracing: Tracing | None = None,
         on_role: Callable[[Namespaces | None], None] = lambda namespaces: None,
     ) -> None:
-        """``leaving``: the seals that ``seal`` is to replace. ``raft``: the cluster of this node, if ``physical`` is
-        the cluster's store. ``role`` and ``audit`` create parts that are different in a worker process."""
+        """Assemble a sealed server.
+
+        ``leaving`` holds the old seals during a migration to ``seal``. ``raft`` is this node's cluster, if ``physical``
+        is Raft storage. The ``role`` and ``audit`` factories are overridden in worker processes.
+        """
         hooks = Hooks(
             on_unseal=self._open,
             on_seal=self._close,
@@ -153,8 +158,8 @@ class Core:
         self.rekey = Rekey(self.seal, "barrier")
         self.rekey_recovery = Rekey(self.seal, "recovery")
         self.generate_root = GenerateRoot(self.seal)
-        self.stopping = False  # whether endless responses must end now
-        self.watched_folders: list[FolderStatus] = []  # with files that describe the server
+        self.stopping = False  # whether streaming responses must close now
+        self.watched_folders: list[FolderStatus] = []  # directories with declarative configuration
         self.listeners = listeners
         self.tracing = tracing
         self.on_role = on_role
@@ -165,7 +170,7 @@ class Core:
         self.schedules = Schedules(self.snapshots, self.seal, self.metrics)
         self._requests = self.metrics.timing("core.handle_request")
         self._logins = self.metrics.timing("core.handle_login_request")
-        self._observed = 0  # requests since the last ``fold``
+        self._observed = 0  # requests since the metrics were last aggregated
         self.own_engines: dict[str, Callable[[Context], Engine]] = {}  # by type; the others are plugins
         self.sealed_api = SealedApi(self, self.clock)
         self._maintenance: asyncio.Task[None] | None = None
@@ -195,6 +200,7 @@ class Core:
         return self.tenant is None
 
     def unsealed(self) -> Tenant:
+        """Return the tenant of the root namespace. Raises Sealed if the server is sealed."""
         if self.tenant is None:
             raise Sealed
         return self.tenant
@@ -210,10 +216,14 @@ class Core:
         return await self.pipeline.check_sender(incoming)
 
     def _found(self, finding: Finding) -> None:
+        """Publish an anomaly event, if the server is unsealed."""
         if self.namespaces is not None:
             self.namespaces.events.found(finding.kind, finding.shown())
 
     async def start(self) -> None:
+        """Start Raft and try to auto-unseal. If the server remains sealed, start unsealing from peers if that is
+        configured.
+        """
         if self.raft is not None:
             await self.raft.begin()
         try:
@@ -223,19 +233,22 @@ class Core:
                 await self.raft.peer_unseal.begin()
 
     def end_streams(self) -> None:
-        """End the responses that would otherwise never end."""
+        """Close all streaming responses, such as event subscriptions."""
         self.stopping = True
         if self.namespaces is not None:
             self.namespaces.events.end()
 
     async def stop(self) -> None:
-        """Seal the server. Requests in progress must have ended, except those that other nodes forward."""
+        """Leave the cluster role and seal the server. In-flight requests must have finished, except forwarded ones."""
         await self.role.leave()
         await self.seal.seal()
 
     def check_open(self, op: str, path: str) -> None:
-        """Raise Sealed if ``path`` cannot be answered now. If it can be answered while sealed, other operations than
-        that raise UnsupportedOperation for everybody, because no policy is checked there."""
+        """Check that ``path`` can be served in the current seal state.
+
+        Raises Sealed or Unavailable if it cannot. On a path that is available while sealed, any other operation raises
+        UnsupportedOperation for every caller, because no policy is checked there.
+        """
         ops = self.sealed_api.operations.get(path.rstrip("/") if op in ("list", "scan") else path)
         if ops is not None and op not in ops and op != "help":
             raise UnsupportedOperation("", ops)
@@ -243,7 +256,7 @@ class Core:
             raise Unavailable(self.role.out) if self.role.out else Sealed
 
     async def handle(self, incoming: Incoming) -> Response:
-        """Answer a request with this process. Raises CaveauError."""
+        """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and incoming.outcome.span is None:
             return await self._traced(self.tracing, incoming)
         if self.pipeline is None:
@@ -257,11 +270,12 @@ class Core:
             cancelled = task is not None and task.cancelling()
             if self.tenant is not None or cancelled or getattr(error, "status", 500) not in _ENDED_BY_SEALING:
                 raise
-            raise Sealed from error  # sealing has ended what this request needed
+            raise Sealed from error  # sealing closed a resource that this request needed
         finally:
             self.answered(perf_counter() - began, login=incoming.outcome.login)
 
     def answered(self, seconds: float, *, login: bool = False) -> None:
+        """Record the duration of a request in the metrics."""
         (self._logins if login else self._requests).observe(seconds)
         self._observed += 1
         if self._observed == _FOLD_AFTER:
@@ -269,6 +283,7 @@ class Core:
             self.metrics.fold()
 
     async def _traced(self, tracing: Tracing, incoming: Incoming) -> Response:
+        """Handle a request inside a tracing span."""
         span = incoming.outcome.span = tracing.begin(incoming.id, incoming.op, incoming.headers)
         failure: BaseException | None = None
         try:
@@ -280,11 +295,13 @@ class Core:
             span.end(failure)
 
     def is_public_status(self, incoming: Incoming) -> bool:
-        """Whether this reads a path that is public and available while sealed. Monitoring does this all the time."""
+        """Return whether the request reads a public path that is available while sealed, as monitoring does
+        constantly.
+        """
         return incoming.op == "read" and self.sealed_api.is_public(incoming.path)
 
     def path_of(self, incoming: Incoming) -> str:
-        """The path of a request. If it is in ``sys/`` of a namespace, the path of the namespace is removed.
+        """Return the request path, without the namespace prefix if it is a ``sys/`` path.
 
         Trailing slashes are removed too, except for a list, because ``sys/`` can be tuned to ignore them.
         """
@@ -295,7 +312,7 @@ class Core:
         return path if incoming.op in ("list", "scan") else path.rstrip("/")
 
     def is_about_this_node(self, incoming: Incoming) -> bool:
-        """Whether the node that received the request must answer it, whatever its role in the cluster."""
+        """Return whether the receiving node must handle the request itself, regardless of its role in the cluster."""
         path = self.path_of(incoming)
         if not path.startswith("sys/"):
             return False
@@ -308,11 +325,13 @@ class Core:
         return route.node == "this"
 
     def under_way(self) -> list[UnderWay]:
-        return [each for listener in self.listeners for each in listener.under_way(self.clock.time())]
+        """Return the in-flight requests of all listeners."""
+        return [request for listener in self.listeners for request in listener.under_way(self.clock.time())]
 
-    # Hooks of the seal
+    # Seal hooks
 
     async def _open(self, barrier: Barrier) -> None:
+        """Start serving after the barrier has been unsealed."""
         began = perf_counter()
         if self.raft is not None:
             await self.raft.unsealed(barrier)
@@ -321,13 +340,15 @@ class Core:
         _log.info("unsealed; cluster %s", self.cluster["cluster_name"])
 
     async def resume(self) -> None:
-        """Load the stored data and answer requests, as the role requires. Call this with the seal's lock held."""
+        """Load the stored state and start serving in this node's role. The caller must hold the seal lock."""
         await self.role.serve()
 
     async def serve(self, *, active: bool) -> None:
-        """Load the stored data, and use it to answer requests from now on. ``active``: whether this is the node that
-        writes. Call this with the seal's lock held."""
-        await asyncio.to_thread(import_module, ".unsealed", __package__)  # takes long
+        """Load the stored state, and switch request handling over to it.
+
+        ``active`` is true on the node that writes. The caller must hold the seal lock.
+        """
+        await asyncio.to_thread(import_module, ".unsealed", __package__)  # the import is slow
         from .unsealed import ClientCounter, IdentityEngine, Namespaces, Pipeline, TokenAuth, Webhooks, system
 
         self.own_engines.setdefault("identity", IdentityEngine)
@@ -370,7 +391,7 @@ class Core:
             if self.namespaces is None:
                 await self.audit.close()
             raise
-        # No ``await`` until all of this is in use: requests could change data that was read but is not used yet.
+        # Do not ``await`` until the switch is complete: a request could change data that is loaded but not yet in use.
         old, self.namespaces = self.namespaces, namespaces
         namespaces.in_service = True
         if old is not None:
@@ -389,8 +410,11 @@ class Core:
             await old.close(NotActive)
 
     def _namespace_hooks(self) -> ServerHooks:
-        """Create the calls from the namespaces to this server. Each looks up the pipeline or the webhooks when it is
-        called, so that a request which outlasts a seal or a change of role cannot use the discarded ones."""
+        """Build the callbacks from the namespaces to this server.
+
+        Each looks up the pipeline or the webhooks when it is called, so that a request that outlasts a seal or a role
+        change cannot use the discarded ones.
+        """
 
         async def handle(incoming: Incoming) -> Response:
             return await self.handle(incoming)
@@ -427,6 +451,7 @@ class Core:
         )
 
     async def _close(self) -> None:
+        """Release the unsealed state before the barrier is sealed."""
         was_open = self.namespaces is not None
         await self.suspend()
         if was_open:
@@ -435,7 +460,7 @@ class Core:
             await self.raft.sealing()
 
     async def suspend(self) -> None:
-        """Stop answering requests, as if sealed, and release all loaded data. Call this with the seal's lock held."""
+        """Stop serving requests, as if sealed, and release all loaded state. The caller must hold the seal lock."""
         self.on_role(None)
         namespaces, self.tenant, self.namespaces, self.pipeline = self.namespaces, None, None, None
         self.webhooks = None
@@ -461,7 +486,7 @@ class Core:
             await self.anomalies.end()
 
     async def _identify(self, txn: Transaction) -> None:
-        """Store the name of the cluster, and which versions it has had."""
+        """Store the cluster name and ID if they are missing, and add this version to the version history."""
         if not await txn.get(CLUSTER_KEY):
             name = self.config.cluster_name or f"vault-cluster-{secrets.token_hex(4)}"
             txn.put(CLUSTER_KEY, orjson.dumps({"cluster_name": name, "cluster_id": str(uuid.uuid4())}))
@@ -474,33 +499,34 @@ class Core:
         await tenant.store.run(lambda txn: tenant.tokens.trees.revoke(txn, tenant.tokens.hash(token)))
 
     async def _record_opening(self, node: str) -> None:
-        """Record in the audit devices that this node gives the root key to ``node``. Raises AuditFailed."""
+        """Write an audit entry for sending the root key to ``node``. Raises AuditFailed."""
         if not self.audit.devices:
             return
         incoming = Incoming(new_request_id(), "update", "sys/storage/raft/open-member", data={"server_id": node})
 
-        async def answer(incoming: Incoming) -> Response:
+        async def empty_handler(incoming: Incoming) -> Response:
             return Response()
 
-        await self.audit.record(answer, self.unsealed(), incoming)
+        await self.audit.record(empty_handler, self.unsealed(), incoming)
 
     async def _maintain(self, active: bool) -> None:
-        look = partial(self.seal.maintain, writes=active)
-        work: Callable[[], Awaitable[None]] = look  # immediately, to complete a seal migration
+        """Run periodic maintenance of the seal and, on the active node, of the encryption keys."""
+        maintain_seal = partial(self.seal.maintain, writes=active)
+        work: Callable[[], Awaitable[None]] = maintain_seal  # immediately, to complete a seal migration
         while True:
             try:
                 await work()
             except Exception:
                 _log.exception("maintenance of the seal and the encryption keys failed and will be tried again")
             await asyncio.sleep(_MAINTENANCE_SECONDS)
-            work = partial(maintain, self.seal) if active else look
+            work = partial(maintain, self.seal) if active else maintain_seal
 
 
 async def _upgrade(store: Store, namespaces: Namespaces) -> None:
-    """Convert what other versions have written since this one was last active."""
+    """Upgrade data that other versions have written since this version was last active."""
     from .policy.upgrade import report_ambiguous_policies, upgrade_policies  # a sealed server does not need it
 
-    everywhere = [namespaces.root.namespace, *namespaces.below(namespaces.root.namespace, deep=True)]
+    all_namespaces = [namespaces.root.namespace, *namespaces.below(namespaces.root.namespace, deep=True)]
     if history := previous_versions(await store.get(VERSIONS_KEY)):
-        await upgrade_policies(store, everywhere, history)
-    await report_ambiguous_policies(store, everywhere)
+        await upgrade_policies(store, all_namespaces, history)
+    await report_ambiguous_policies(store, all_namespaces)

@@ -47,13 +47,13 @@ def condition(
     untrusted: bool = False,
     on_legacy_pattern: LegacyPatternHandler | None = None,
 ) -> Test:
-    """Compile an expression to a test. ``fields`` maps the names of selectors to JSON pointers. Raises InvalidRequest.
+    """Compile an expression to a predicate. ``fields`` maps selector names to JSON pointers. Raises InvalidRequest.
 
     The regular expressions of an ``untrusted`` expression must be small, because they run on the event loop.
 
     Pass ``on_legacy_pattern`` for an expression that an earlier release may have accepted. It is called for each
-    pattern that is valid only in Python's syntax. Such a pattern is not evaluated: the test passes every entry that it
-    could have passed with the pattern.
+    pattern that is valid only in Python's syntax. Such a pattern is not evaluated: the predicate accepts every entry
+    that it could have accepted with the pattern.
     """
     if len(text) > _LONGEST:
         raise InvalidRequest(f"the expression is longer than {_LONGEST} characters")
@@ -73,13 +73,13 @@ class Exclusion:
 
 
 def exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None = None) -> tuple[Exclusion, ...]:
-    """Parse the option ``exclude``: a JSON list of ``{"condition": ..., "fields": [...]}``. Raises InvalidRequest.
+    """Parse the ``exclude`` option: a JSON list of ``{"condition": ..., "fields": [...]}``. Raises InvalidRequest.
 
-    See ``condition`` for ``on_legacy_pattern``.
+    See ``compile_filter`` for ``on_legacy_pattern``.
     """
     try:
-        given: Any = orjson.loads(text)
-        pairs = [(each.get("condition") or "", list(each["fields"])) for each in given]
+        items: Any = orjson.loads(text)
+        pairs = [(item.get("condition") or "", list(item["fields"])) for item in items]
         if not pairs or any(not isinstance(c, str) or not f for c, f in pairs) or len(text) > 4 * _LONGEST:
             raise ValueError
         return tuple(
@@ -97,13 +97,13 @@ def exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None = None)
 
 def without(entry: dict[str, Any], excluded: tuple[Exclusion, ...]) -> dict[str, Any]:
     """Remove the excluded fields from ``entry``, which is modified. All conditions are tested on the complete entry."""
-    for fields in [each.fields for each in excluded if each.test(entry)]:
-        for *above, last in fields:
-            parent = _at(entry, above)
+    for fields in [exclusion.fields for exclusion in excluded if exclusion.test(entry)]:
+        for *parent_pointer, last in fields:
+            parent = _at(entry, parent_pointer)
             if isinstance(parent, dict):
                 parent.pop(last, None)
-            elif isinstance(parent, list) and _at(entry, (*above, last)) is not None:
-                parent[int(last)] = None  # the others keep their places, to which further pointers may refer
+            elif isinstance(parent, list) and _at(entry, (*parent_pointer, last)) is not None:
+                parent[int(last)] = None  # keep the other indexes stable, because later pointers may refer to them
     return entry
 
 
@@ -114,24 +114,28 @@ def _pointer(text: object) -> tuple[str, ...]:
 
 
 def _at(entry: Entry, pointer: Iterable[str]) -> Any:
-    found: Any = entry
+    """Return the value at a parsed JSON pointer, or None if there is none."""
+    value: Any = entry
     for part in pointer:
-        if isinstance(found, Mapping):
-            found = found.get(part)
-        elif isinstance(found, list) and part.isascii() and part.isdigit() and int(part) < len(found):
-            found = found[int(part)]
+        if isinstance(value, Mapping):
+            value = value.get(part)
+        elif isinstance(value, list) and part.isascii() and part.isdigit() and int(part) < len(value):
+            value = value[int(part)]
         else:
             return None
-    return found
+    return value
 
 
 def _text(value: Any) -> str:
+    """Convert a value to the text that filters compare: empty for None, and JSON for anything but a string."""
     if value is None:
         return ""
     return value if isinstance(value, str) else orjson.dumps(value).decode()
 
 
 class _Parser:
+    """A recursive descent parser that compiles a filter expression to a predicate."""
+
     def __init__(
         self, text: str, fields: Mapping[str, str], untrusted: bool, on_legacy_pattern: LegacyPatternHandler | None
     ) -> None:
@@ -142,28 +146,29 @@ class _Parser:
         self._next = self._depth = 0
         position, end = 0, len(text.rstrip())
         while position < end:
-            found = _TOKEN.match(text, position)
-            if found is None:
+            match = _TOKEN.match(text, position)
+            if match is None:
                 raise InvalidRequest(f"invalid expression at character {position + 1}")
-            sign, quoted, raw, word = found.groups()
+            operator, quoted, raw, word = match.groups()
             if quoted is not None:
                 self._tokens.append((re.sub(r"\\(.)", r"\1", quoted), True))
             else:
-                self._tokens.append((raw, True) if raw is not None else (sign or word, False))
-            position = found.end()
+                self._tokens.append((raw, True) if raw is not None else (operator or word, False))
+            position = match.end()
 
     def peek(self) -> str | None:
-        """The next token; empty if it is quoted, and None at the end."""
+        """Return the next token without consuming it: an empty string if it is quoted, and None at the end."""
         if self._next >= len(self._tokens):
             return None
         text, quoted = self._tokens[self._next]
         return "" if quoted else text
 
     def problem(self, expected: str) -> InvalidRequest:
-        found = repr(self._tokens[self._next][0][:64]) if self._next < len(self._tokens) else "the end"
-        return InvalidRequest(f"the expression must have {expected} instead of {found}")
+        actual = repr(self._tokens[self._next][0][:64]) if self._next < len(self._tokens) else "the end"
+        return InvalidRequest(f"the expression must have {expected} instead of {actual}")
 
     def take(self, *words: str) -> str | None:
+        """Consume and return the next token if it is one of ``words``. Otherwise return None."""
         word = self.peek()
         if word in words:
             self._next += 1
@@ -171,6 +176,7 @@ class _Parser:
         return None
 
     def value(self, expected: str) -> str:
+        """Consume and return a literal or selector. ``expected`` describes it in the error if there is none."""
         word = self.peek()
         if word is None or word in _WORDS or word in ("==", "!=", "(", ")"):
             raise self.problem(expected)
@@ -183,13 +189,15 @@ class _Parser:
     def both(self) -> Test:
         return self._joined("and", self.one, all)
 
-    def _joined(self, word: str, part: Callable[[], Test], join: Callable[[Iterable[bool]], bool]) -> Test:
-        tests = [part()]
+    def _joined(self, word: str, parse_operand: Callable[[], Test], join: Callable[[Iterable[bool]], bool]) -> Test:
+        """Parse operands with ``parse_operand``, separated by the operator ``word``, and combine them with ``join``."""
+        tests = [parse_operand()]
         while self.take(word):
-            tests.append(part())
+            tests.append(parse_operand())
         return tests[0] if len(tests) == 1 else lambda entry: join(test(entry) for test in tests)
 
     def one(self) -> Test:
+        """Parse a negation, a parenthesized expression or a comparison."""
         self._depth += 1
         if self._depth > _DEEPEST:
             raise InvalidRequest("the expression nests too deeply")
@@ -223,8 +231,8 @@ class _Parser:
             test = _holds(self.selector(first), self.value("a value"))
         elif self.take("matches"):
             test = self._regex_test(self.selector(first), self.value("a regular expression"), negated)
-        elif not negated and (sign := self.take("==", "!=")):
-            negated = sign == "!="
+        elif not negated and (operator := self.take("==", "!=")):
+            negated = operator == "!="
             pointer, value = self.selector(first), self.value("a value")
             test = lambda entry: _text(_at(entry, pointer)) == value  # noqa: E731
         else:
@@ -249,6 +257,7 @@ class _Parser:
         return lambda entry: regex.matches(_text(_at(entry, pointer)))
 
     def selector(self, text: str) -> tuple[str, ...]:
+        """Resolve a selector name or JSON pointer to pointer segments. Raises InvalidRequest."""
         pointer = self._fields.get(text, text)
         if not pointer.startswith("/"):
             raise InvalidRequest(f"{text[:64]!r} is not a selector; use {', '.join(self._fields)} or a JSON pointer")
@@ -256,10 +265,12 @@ class _Parser:
 
 
 def _holds(pointer: tuple[str, ...], value: str) -> Test:
+    """Build a predicate for ``contains``: ``value`` is a key, an element or a substring of the selected field."""
+
     def test(entry: Entry) -> bool:
-        found = _at(entry, pointer)
-        if isinstance(found, list | Mapping):
-            return value in (found if isinstance(found, Mapping) else [_text(each) for each in found])
-        return value in _text(found)
+        selected = _at(entry, pointer)
+        if isinstance(selected, list | Mapping):
+            return value in (selected if isinstance(selected, Mapping) else [_text(item) for item in selected])
+        return value in _text(selected)
 
     return test

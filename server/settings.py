@@ -20,8 +20,11 @@ R = TypeVar("R", bound=StoredRecord)
 
 
 class Setting(Generic[T]):
-    """``new`` creates the value of a server without stored settings. ``load`` gets the present value, and reads the
-    stored one from ``keys``, which can be folders."""
+    """A descriptor for a stored setting that is cached in memory.
+
+    ``new`` creates the default value. ``load`` receives the current value and reads the stored one from ``keys``, which
+    can be prefixes.
+    """
 
     def __init__(
         self,
@@ -37,7 +40,7 @@ class Setting(Generic[T]):
 
     @classmethod
     def of(cls, record: type[R], key: str) -> Setting[R]:
-        """A setting that is stored as a record at ``key``."""
+        """Create a setting that is stored as a record at ``key``."""
 
         async def load(view: ReadView, before: R) -> R:
             raw = await view.get(key)
@@ -49,7 +52,7 @@ class Setting(Generic[T]):
         self._name = name
 
     def __get__(self, server: object, owner: type) -> T:
-        """Called only if the server has no value, since it is an ordinary attribute otherwise."""
+        """Create the default value. Once the server has a value, the instance attribute shadows this descriptor."""
         value = vars(server)[self._name] = self._new()
         return value
 
@@ -58,12 +61,15 @@ class Setting(Generic[T]):
         vars(server)[self._name] = await self._load(view, getattr(server, self._name))
 
     def discard(self, server: object) -> None:
+        """Drop the cached value on sealing, unless it remains available while sealed."""
         if not self._known_while_sealed:
             vars(server).pop(self._name, None)
 
 
 def place_of(key: str) -> str:
-    """The place of an entry below ``core/``: its key, or the folder in ``core/`` that it is in. Raises ValueError."""
+    """Return the first two segments of a key under ``core/``, by which changes are tracked. Raises ValueError
+    otherwise.
+    """
     area, _, rest = key.partition("/")
     if area != "core":
         raise ValueError(f"{key} is not below core/")
@@ -71,4 +77,5 @@ def place_of(key: str) -> str:
 
 
 def declared(server: type) -> tuple[Setting[Any], ...]:
-    return tuple(each for each in vars(server).values() if isinstance(each, Setting))
+    """Return the settings that a class declares."""
+    return tuple(attribute for attribute in vars(server).values() if isinstance(attribute, Setting))

@@ -1,1 +1,1 @@
-"""Event notifications: clients learn at once what has changed."""
+"""Event notifications, which inform subscribed clients of changes immediately."""

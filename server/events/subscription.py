@@ -1,4 +1,4 @@
-"""Which events somebody wants, which of them a token may receive, and the subscriptions of clients."""
+"""Event subscriptions: selecting events, and checking which of them a token may receive."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("caveau.server.events")
 
 _MOST_WAITING: Final = 1000  # events; a client that is further behind is disconnected
-_CHECK_SECONDS: Final = 5.0  # between two checks of the token, if there are no events
+_CHECK_SECONDS: Final = 5.0  # interval between token checks while there are no events
 _SELECTORS: Final[Mapping[str, str]] = {
     name: f"/{name}" for name in ("data_path", "event_type", "namespace", "operation", "source_plugin_mount")
 }
@@ -34,13 +34,18 @@ _MOST_NAMESPACES: Final = 100
 
 
 class Selection:
-    def __init__(self, own: str, types: Sequence[str], namespaces: Sequence[str], filter: str) -> None:
-        """``own``: the path of the namespace of the client, which is always included. ``types`` and ``namespaces`` are
-        patterns, and the namespaces relative to it. Raises InvalidRequest if ``filter`` is not valid."""
+    """Selects events by type, namespace and filter expression."""
+
+    def __init__(self, base_namespace: str, types: Sequence[str], namespaces: Sequence[str], filter: str) -> None:
+        """Compile a selector. Raises InvalidRequest if ``filter`` is invalid.
+
+        ``base_namespace`` is the path of the client's namespace, which is always included. ``types`` and ``namespaces``
+        are glob patterns, and the latter are relative to ``base_namespace``.
+        """
         if len(namespaces) > _MOST_NAMESPACES:
             raise InvalidRequest(f"namespaces has more than {_MOST_NAMESPACES} patterns; use *")
         self._types = types
-        self._namespaces = [f"{own}{each}".strip("/") for each in ("", *namespaces)]
+        self._namespaces = [f"{base_namespace}{pattern}".strip("/") for pattern in ("", *namespaces)]
         self._test = condition(filter, _SELECTORS, untrusted=True) if filter else None
 
     def fits(self, event: Event) -> bool:
@@ -52,33 +57,37 @@ class Selection:
 
 
 async def path_names(tenant: Tenant, event: Event) -> Sequence[PathName]:
-    """Return the names in the path of an event that a policy rule can spell in several ways. ``tenant`` can be that of
-    any namespace."""
+    """Return the names in an event's path that a policy rule can spell in several ways.
+
+    ``tenant`` can belong to any namespace.
+    """
     source = tenant.namespaces.at(event.namespace)
     if source is None:
         return ()
     try:
-        home = await tenant.namespaces.tenant(source)
+        source_tenant = await tenant.namespaces.tenant(source)
     except NotFound:  # it was deleted in the meantime, so nobody receives the event
         return ()
-    return (await resolve_any(home.router, home.store, event.path)).names
+    return (await resolve_any(source_tenant.router, source_tenant.store, event.path)).names
 
 
 class Recipient:
-    """A token with its permissions at this moment. It subscribes to events in the namespace of ``tenant``."""
+    """A token with its current ACL, subscribing to events in the namespace of ``tenant``."""
 
     def __init__(self, tenant: Tenant, token: TokenEntry, acl: ACL) -> None:
         self._tenant, self._token, self._acl = tenant, token, acl
 
     def may_subscribe(self, request: Incoming) -> bool:
-        """Whether the token may send this request for a subscription, or continue the subscription that it began."""
+        """Return whether the token may start, or continue, the subscription that ``request`` describes."""
         path = self._tenant.below(self._token, request.path)
         decision = self._acl.allow("read", path, data=request.data, wrap_ttl=request.wrap_ttl)
         return decision.allowed and not (decision.control and decision.control.lacks(request.approved))
 
     def may_receive(self, event: Event, names: Sequence[PathName]) -> bool:
-        """Whether the token may receive an event, provided that it may subscribe to its type. ``names`` is the result
-        of ``path_names``."""
+        """Return whether the token may receive an event, assuming that it may subscribe to the event type.
+
+        ``names`` is the result of ``path_names``.
+        """
         namespaces = self._tenant.namespaces
         source = namespaces.at(event.namespace)
         if source is None or namespaces.lock_above(source) is not None:
@@ -88,16 +97,19 @@ class Recipient:
 
 
 class Subscription:
-    """Call ``offer`` for each new event, and iterate over ``lines`` for those that the client may receive."""
+    """A client's event stream. Call ``offer`` for each new event, and iterate over ``lines`` for the permitted ones."""
 
     def __init__(self, req: CoreRequest, type_: str, namespaces: Sequence[str], filter: str) -> None:
-        """``type_`` and ``namespaces`` are patterns. The namespaces are relative to that of the request, which is
-        always included. Raises InvalidRequest if ``filter`` is not valid."""
+        """Create a subscription. Raises InvalidRequest if ``filter`` is invalid.
+
+        ``type_`` and ``namespaces`` are glob patterns. The namespaces are relative to the request's namespace, which is
+        always included.
+        """
         self._req = req
         self._selection = Selection(req.tenant.namespace.path, (type_,), namespaces, filter)
         self._waiting: deque[Event] = deque()
         self._news = asyncio.Event()
-        self._ended = ""  # why, if it has
+        self._ended = ""  # empty while the subscription is open
 
     def offer(self, event: Event) -> None:
         if not self._selection.fits(event):
@@ -108,27 +120,29 @@ class Subscription:
             self._waiting.append(event)
             self._news.set()
 
-    def end(self, why: str = "this server stops sending events") -> None:
-        self._ended = self._ended or why
+    def end(self, reason: str = "this server stops sending events") -> None:
+        self._ended = self._ended or reason
         self._waiting.clear()
         self._news.set()
 
     async def lines(self) -> AsyncIterator[bytes]:
-        """Yield events until the subscription has ended or the token may not subscribe any more, and an empty line from
-        time to time."""
+        """Yield events as JSON lines until the subscription is closed or the token loses its permission.
+
+        Yields empty bytes when idle, and in place of events that the token may not receive.
+        """
         subscriptions = self._req.tenant.namespaces.events.subscriptions
         subscriptions.add(self)
-        slices = Slices()
+        yielder = Slices()
         try:
             while not self._ended:
                 if not self._waiting:
-                    self._news.clear()  # no other task can run between the check of ``_ended`` and this
+                    self._news.clear()  # no other task can run between the check of ``_close_reason`` and this line
                     await wait_at_most(_CHECK_SECONDS, self._news)
                 event = self._waiting.popleft() if self._waiting else None
                 names = () if event is None else await path_names(self._req.tenant, event)
                 recipient = await self._recipient()
                 yield event.text if event is not None and recipient.may_receive(event, names) else b""
-                await slices.next()
+                await yielder.next()
         except CaveauError as error:
             self.end(str(error))
         finally:
@@ -136,7 +150,7 @@ class Subscription:
             _log.info("a subscription has ended: %s", self._ended or "the client has disconnected")
 
     async def _recipient(self) -> Recipient:
-        """The client with its current permissions. Raises PermissionDenied if it may not subscribe any more."""
+        """Look up the client's token and current ACL. Raises PermissionDenied if it may no longer subscribe."""
         tenant, incoming = self._req.tenant, self._req.incoming
         token = await tenant.tokens.lookup(tenant.store, incoming.token)
         if token is None:

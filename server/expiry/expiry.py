@@ -1,8 +1,8 @@
-"""Processes due entries of the expiry index (``expiry_index``) with a number of workers.
+"""Processes due entries of the expiry index (``expiry_index``) with a pool of workers.
 
-Expiry must not slow down requests. Objects that only exist in the store are therefore expired in batches, with one
-transaction for each. A transaction lets requests run after each slice of its work, and new ones only start as fast as
-necessary to keep up.
+Expiry must not slow down requests. Objects that exist only in storage are therefore expired in batches, with one
+transaction per batch. Each transaction yields to requests regularly, and new transactions are rate limited unless
+expiry falls behind.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from .expiry_index import ExpiryIndex, entry_key, folder
 
 End = Callable[[Transaction, str], Awaitable[None]]
 """Expires the object with this id in the given transaction. Does nothing if it no longer exists or has been extended
-(``is_over``)."""
+(``is_due``)."""
 
 _log = logging.getLogger("caveau.server.expiry")
 _BATCH = 128  # entries per read
@@ -32,17 +32,17 @@ _TOGETHER = 16  # entries per transaction
 _AGAIN_SECONDS = 300
 WORKERS, LANE, SHARED_LANE = 16, 12, 2
 """How many transactions can run at the same time: in total, in one lane, and in one shared lane."""
-_PACE = 1500  # maximum number per second, unless they are late
+_PACE = 1500  # rate limit, which does not apply to overdue entries
 _LATE_SECONDS = 60.0
 _STEP_SECONDS = 0.004  # shorter pauses are skipped
-_SLOW_SECONDS = 1.0  # after this time, a full lane is skipped
-_PASSED = 4096  # entries skipped in one pass
+_SLOW_SECONDS = 1.0  # a full lane is skipped once its oldest task has run for this long
+_PASSED = 4096  # per pass
 _NONE: Mapping[str, float] = {}
 
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """An entry of the index. ``when`` is in seconds since the epoch, with a precision of milliseconds."""
+    """A due entry of the expiry index. ``when`` is in seconds since the epoch, with millisecond precision."""
 
     key: str
     kind: str
@@ -55,17 +55,21 @@ Job = Callable[[Due], Awaitable[None]]
 
 
 class Lane(NamedTuple):
-    """Entries that depend on the same resource, such as another system. A ``shared`` lane depends only on the store, so
-    several of its entries can expire in one transaction."""
+    """A concurrency group of entries that depend on the same resource, such as an external system.
+
+    A ``shared`` lane depends only on storage, so several of its entries can expire in one transaction.
+    """
 
     name: str
     shared: bool
 
 
 class Expiry:
-    """The expiry index of a namespace (``prefix`` is that of its keys), with a handler for each kind. ``enders`` run in
-    a given transaction, and ``jobs`` manage their own. A kind can have both. The job is then used if the lane is not
-    shared, or if the common transaction has failed."""
+    """The expiration manager of the namespace with the storage ``prefix``, with handlers for each kind of entry.
+
+    ``txn_handlers`` run in a transaction that is passed to them, and ``jobs`` manage their own. If a kind has both, the
+    job is used when the lane is not shared or the batch transaction has failed.
+    """
 
     def __init__(self, store: Store, prefix: str, expiry_index: ExpiryIndex) -> None:
         self._store = store
@@ -77,11 +81,12 @@ class Expiry:
         self.records: dict[str, Callable[[str], str]] = {}
         self._lane_selectors: dict[str, Callable[[Due], Lane]] = {}  # by kind
         self._expiry_index = expiry_index
-        self._ending: dict[str, asyncio.Task[None]] = {}  # by key of the entry
-        self._lanes: dict[str, dict[str, float]] = {}  # by name: the start times (of the loop) of current work
-        self._next = ""  # the next pass begins after this entry, so that many blocked ones do not hide those behind
+        self._ending: dict[str, asyncio.Task[None]] = {}  # by entry key
+        # by lane name: the event loop time at which each running task started
+        self._lanes: dict[str, dict[str, float]] = {}
+        self._next = ""  # the next pass resumes after this entry, so that blocked entries cannot starve later ones
         self._failure: Exception | None = None
-        self._starting = asyncio.Lock()  # so that two callers do not begin with the same entries
+        self._starting = asyncio.Lock()  # prevents two callers from starting the same entries
         self._room = asyncio.Event()
 
     def register(
@@ -93,8 +98,11 @@ class Expiry:
         record_key: Callable[[str], str] | None = None,
         lane: Callable[[Due], Lane] | None = None,
     ) -> None:
-        """Set the handlers for the entries of one kind, which needs ``end``, ``job`` or both. ``record_key`` returns
-        the storage key of an object, so that it can be read ahead. By default, each kind has one ``lane``."""
+        """Register the handlers for one kind of entry, which needs ``end``, ``job`` or both.
+
+        ``record_key`` returns an object's storage key, so that it can be prefetched. ``lane`` selects the lane of an
+        entry; by default, each kind has one lane.
+        """
         if end is not None:
             self.enders[kind] = end
         if job is not None:
@@ -123,79 +131,82 @@ class Expiry:
         """Start the next pass now, because something is due."""
         self._expiry_index.soon.set()
 
-    async def reap(self, now: float, most: int = 0, *, wait: bool = True) -> int:
-        """Expire due objects, about ``most`` of them (0: all), as workers become free. Returns how many were tried.
+    async def reap(self, now: float, limit: int = 0, *, wait: bool = True) -> int:
+        """Expire about ``limit`` due objects (0 for all) as workers become free, and return the number attempted.
 
-        Objects that fail are retried later. Slow ones only delay others of the same ``lane``; without ``wait``, they
-        continue in the background. Raises Unavailable and StoreError if the store is not reachable or the server is
-        being sealed.
+        Failed objects are retried later, and slow ones delay only their own lane. Without ``wait``, the work continues
+        in the background. Raises Unavailable or StoreError if storage is unreachable or the server is being sealed.
         """
         async with self._starting:
-            tried = await self._start(now, most)
+            attempted = await self._start(now, limit)
         if wait:
             while self._ending:
                 await asyncio.wait(set(self._ending.values()))
             self._raise()
-        return tried
+        return attempted
 
-    async def _start(self, now: float, most: int) -> int:
-        limit = f"{int(now * 1000) + 1:012x}"
+    async def _start(self, now: float, max_entries: int) -> int:
+        """Scan the index once and start tasks for due entries, at a limited rate. Return the number of entries
+        started.
+        """
+        cutoff = f"{int(now * 1000) + 1:012x}"
         first = after = self._next
-        begun = passed = 0
+        dispatched = skipped = 0
         loop = asyncio.get_running_loop()
         started = loop.time()
-        while passed < _PASSED:
+        while skipped < _PASSED:
             names = await self._store.list(self._root, after, limit=_BATCH)
-            due = [name for name in names if name < limit]
-            for lane, things in self._grouped(due):
+            due = [name for name in names if name < cutoff]
+            for lane, batch in self._grouped(due):
                 if not await self._has_room(lane):
-                    passed += len(things)
+                    skipped += len(batch)
                     continue
                 self._raise()
-                self._begin(lane, things, now)
-                begun += len(things)
-                # the transactions of a group commit end together; let requests run before the next ones
+                self._begin(lane, batch, now)
+                dispatched += len(batch)
+                # The transactions of a group commit finish together, so let requests run before starting more.
                 await asyncio.sleep(0)
-                early = started + begun / _PACE - loop.time()
-                if early > _STEP_SECONDS and now - things[0].when < _LATE_SECONDS:
-                    await asyncio.sleep(early)
-                if 0 < most <= begun:
+                ahead_seconds = started + dispatched / _PACE - loop.time()
+                if ahead_seconds > _STEP_SECONDS and now - batch[0].when < _LATE_SECONDS:
+                    await asyncio.sleep(ahead_seconds)
+                if 0 < max_entries <= dispatched:
                     self._next = after
-                    return begun
+                    return dispatched
             if len(due) == _BATCH:
                 after = names[-1]
             elif first:
-                first = after = ""  # continue with the entries before the first one
+                first = after = ""  # wrap around to the entries before the cursor
             else:
                 after = ""
                 break
         self._next = after
-        return begun
+        return dispatched
 
     def _grouped(self, names: Sequence[str]) -> Iterator[tuple[Lane, list[Due]]]:
         """Group entries, which are sorted by time, into batches that can expire together."""
-        gathered: dict[Lane, list[Due]] = {}
+        batches: dict[Lane, list[Due]] = {}
         for name in names:
             key = self._root + name
             if key in self._ending:
                 continue
-            moment, kind, id_ = name.split(".", 2)
-            due = Due(key, kind, id_, int(moment, 16) / 1000)
+            timestamp, kind, id_ = name.split(".", 2)
+            due = Due(key, kind, id_, int(timestamp, 16) / 1000)
             lane = self.lane(due)
-            things = gathered.setdefault(lane, [])
-            things.append(due)
-            if len(things) == _TOGETHER or not lane.shared:
-                yield lane, gathered.pop(lane)
-        yield from gathered.items()
+            batch = batches.setdefault(lane, [])
+            batch.append(due)
+            if len(batch) == _TOGETHER or not lane.shared:
+                yield lane, batches.pop(lane)
+        yield from batches.items()
 
-    def _begin(self, lane: Lane, things: Sequence[Due], now: float) -> None:
-        task = asyncio.create_task(self._end(lane, things, now), name=f"end {lane.name}")
-        self._lanes.setdefault(lane.name, {})[things[0].key] = asyncio.get_running_loop().time()
-        for due in things:
+    def _begin(self, lane: Lane, batch: Sequence[Due], now: float) -> None:
+        """Start a task that expires ``batch``, and count it as a worker of ``lane``."""
+        task = asyncio.create_task(self._end(lane, batch, now), name=f"end {lane.name}")
+        self._lanes.setdefault(lane.name, {})[batch[0].key] = asyncio.get_running_loop().time()
+        for due in batch:
             self._ending[due.key] = task
 
     async def _has_room(self, lane: Lane) -> bool:
-        """Wait for a free worker. Returns False if all workers of this lane are blocked."""
+        """Wait for a free worker. Return False if the lane is full and its oldest task appears to be blocked."""
         width = SHARED_LANE if lane.shared else LANE
         while True:
             busy = self._lanes.get(lane.name, _NONE)
@@ -211,38 +222,41 @@ class Expiry:
         await tasks.end(*self._ending.values())
 
     def _raise(self) -> None:
+        """Raise and clear the storage error of a worker task, if there is one."""
         failure, self._failure = self._failure, None
         if failure is not None:
             raise failure
 
-    async def _end(self, lane: Lane, things: Sequence[Due], now: float) -> None:
+    async def _end(self, lane: Lane, batch: Sequence[Due], now: float) -> None:
+        """Expire ``batch`` in one transaction if possible, otherwise one by one, and then release the worker."""
         try:
-            if not lane.shared or not await self._end_together(things):
-                for due in things:
+            if not lane.shared or not await self._end_together(batch):
+                for due in batch:
                     await self._end_alone(due, now)
         except (Unavailable, StoreError) as error:
             self._failure = error
         finally:
-            for due in things:
+            for due in batch:
                 del self._ending[due.key]
             busy = self._lanes[lane.name]
-            del busy[things[0].key]
+            del busy[batch[0].key]
             if not busy:
                 del self._lanes[lane.name]
             self._room.set()
 
-    async def _end_together(self, things: Sequence[Due]) -> bool:
-        """Expire all objects in one transaction. Returns False if that fails; nothing is changed then."""
+    async def _end_together(self, batch: Sequence[Due]) -> bool:
+        """Expire all objects in one transaction. Return False if that fails, in which case nothing has changed."""
         try:
-            await self._store.read_ahead(self.records[due.kind](due.id) for due in things if due.kind in self.records)
-            await self._store.run(partial(self._end_here, things=things))
+            await self._store.read_ahead(self.records[due.kind](due.id) for due in batch if due.kind in self.records)
+            await self._store.run(partial(self._end_here, things=batch))
         except (Sealed, StoreError):
             raise
-        except Exception:  # caused by one of them, which will be found when each is tried alone
+        except Exception:  # the failing entry is identified when each is retried individually
             return False
         return True
 
     async def _end_alone(self, due: Due, now: float) -> None:
+        """Expire a single object, and postpone it if its handler fails."""
         job = self.jobs.get(due.kind)
         try:
             if job is not None:
@@ -256,11 +270,12 @@ class Expiry:
             await self._store.run(partial(self._postpone, due=due, until=now + _AGAIN_SECONDS))
 
     async def _end_here(self, txn: Transaction, things: Sequence[Due]) -> None:
-        slices = Slices()
+        """Run the handler of each entry and delete its index key, within ``txn``."""
+        yielder = Slices()
         for due in things:
             await self.enders[due.kind](txn, due.id)
             txn.delete(due.key)
-            await slices.next()
+            await yielder.next()
 
     async def _postpone(self, txn: Transaction, due: Due, until: float) -> None:
         txn.delete(due.key)

@@ -22,17 +22,17 @@ _PAGE = 1000
 
 
 def is_over(when: float, now: float) -> bool:
-    """Whether something that expires at ``when`` is due at ``now``, with the index's precision of milliseconds."""
+    """Return whether something that expires at ``when`` is due at ``now``, at the index's millisecond precision."""
     return _ms(when) <= _ms(now)
 
 
 def folder(prefix: str) -> str:
-    """The prefix of all entries of a namespace, given the ``prefix`` of its keys."""
+    """Return the key prefix of the expiry entries of the namespace with the storage ``prefix``."""
     return f"{prefix}sys/expire/"
 
 
 def entry_key(prefix: str, when: float, kind: str, id_: str) -> str:
-    """The key of an entry. ``id_`` must not contain a slash."""
+    """Return the storage key of an entry. ``id_`` must not contain a slash."""
     return f"{prefix}sys/expire/{_ms(when):012x}.{kind}.{id_}"
 
 
@@ -41,7 +41,7 @@ class ExpiryIndex:
 
     def __init__(self) -> None:
         self.soon = asyncio.Event()
-        # at or before each namespace's first entry; without the root namespace and those that are not known
+        # a lower bound of each namespace's first expiry; omits the root namespace and those not yet checked
         self._first: dict[str, int] = {}
 
     def add(self, view: View, prefix: str, when: float, kind: str, id_: str) -> None:
@@ -56,11 +56,13 @@ class ExpiryIndex:
         view.delete(entry_key(prefix, when, kind, id_))
 
     def may_have_due(self, prefix: str, now: float) -> bool:
-        """Whether something in a namespace may be due, as far as is known. Always true for the root namespace."""
+        """Return whether a namespace may have due entries, without reading storage. Always true for the root
+        namespace.
+        """
         return self._first.get(prefix, 0) <= _ms(now)
 
     async def has_due(self, store: Store, prefix: str, now: float) -> bool:
-        """Check in the store whether something in a namespace is due."""
+        """Check in storage whether a namespace has due entries, and cache the time of its first one."""
         self._first[prefix] = _NEVER  # commits during the check lower it again
         try:
             names = await store.list(folder(prefix), limit=1)
@@ -72,21 +74,22 @@ class ExpiryIndex:
         return self.may_have_due(prefix, now)
 
     async def until(self, store: Store, prefix: str, end: float) -> AsyncIterator[tuple[float, str]]:
-        """The time and the kind of each entry of a namespace before ``end``, in order of time."""
+        """Yield the time and kind of each entry of a namespace before ``end``, in chronological order."""
         after, limit = "", f"{_ms(end):012x}"
         while names := await store.list(folder(prefix), after, _PAGE):
             for after in names:
                 if after >= limit:
                     return
-                moment, kind, _ = after.split(".", 2)
-                yield int(moment, 16) / 1000, kind
+                timestamp, kind, _ = after.split(".", 2)
+                yield int(timestamp, 16) / 1000, kind
             await asyncio.sleep(0)  # let requests run
 
     def forget(self, prefix: str) -> None:
-        """Forget the first expiry of a namespace, because it is unknown or the namespace was deleted."""
+        """Drop the cached first expiry of a namespace, because it is unknown or the namespace was deleted."""
         self._first.pop(prefix, None)
 
     def _lower(self, prefix: str, first: int) -> None:
+        """Lower the cached first expiry of a namespace to ``first`` (milliseconds), if that is earlier."""
         if first < self._first.get(prefix, 0):
             self._first[prefix] = first
 

@@ -38,28 +38,29 @@ class Tally:
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
         self._counted: str | None = None  # ids up to this one are counted; None if counting has not started
-        # changes beyond that id: labels of new ids, and None for removed ones; None after the end
+        # changes beyond that ID: the label of a new ID, or None for a removed one; None once counting is done
         self._ahead: dict[str, str | None] | None = {}
 
     async def count(self, stored: AsyncIterator[tuple[str, str]]) -> None:
-        """Count all stored ids, which come with their labels in byte order. This only happens once.
+        """Count all stored IDs, given as (ID, label) pairs in byte order. Only the first call has an effect.
 
-        Concurrent changes to ids that were already passed are counted immediately, and others at the end.
+        Concurrent changes to IDs that the scan has passed are counted immediately, and others at the end.
         """
         if self._counted is not None:
             return
         self._counted = ""
         assert self._ahead is not None
-        slices = Slices()
+        yielder = Slices()
         async for id_, label in stored:
             self._counted = id_
             if id_ not in self._ahead:
                 self.counts[label] += 1
-            await slices.next()
+            await yielder.next()
         ahead, self._ahead = self._ahead, None
         self.counts.update(label for label in ahead.values() if label is not None)
 
     def changed(self, id_: str, label: str, *, present: bool) -> None:
+        """Count an ID that was added (``present``) or removed."""
         if self._counted is None:
             return
         if self._ahead is not None and (id_ in self._ahead or id_ > self._counted):
@@ -70,8 +71,11 @@ class Tally:
 
 @dataclass(slots=True, eq=False)
 class Watch:
-    """The leases of a mount to which a quota applies. They come from requests to one path below the mount, from all
-    paths with the same start if ``suffix`` ends with ``*``, or from logins with a role."""
+    """Counts the leases of a mount to which a quota applies.
+
+    These are the leases from one path below the mount, from all paths with a prefix if ``suffix`` ends with ``*``, or
+    from logins with ``role``.
+    """
 
     mount: str
     suffix: str
@@ -80,7 +84,9 @@ class Watch:
     counted: asyncio.Future[None] | None = None
 
     def covers(self, id_: str, role: str) -> bool:
-        """``role`` is that of the login, if this is the lease of its token; else empty."""
+        """Return whether the quota applies to a lease. ``role`` is the login role for a token's lease, otherwise
+        empty.
+        """
         if not id_.startswith(self.mount):
             return False
         if self.role:
@@ -117,6 +123,7 @@ class LeaseIndexes(dict[str, "LeaseIndex"]):
         return sum(index.irrevocable for index in self.values())
 
     def unwatch(self, quota: Hashable) -> None:
+        """Stop counting leases for a quota in all namespaces."""
         for index in self.values():
             index.watches.pop(quota, None)
 
@@ -150,11 +157,11 @@ class LeaseIndex:
         self._note(view, id_, role, present=False)
 
     async def children(self, prefix: str) -> list[str]:
-        """The names directly below a path. Folders end in a slash."""
+        """List the names directly below a path. Folders end in a slash."""
         return await self._store.list(self._root + (f"{prefix}/" if prefix else ""))
 
     async def below(self, prefix: str = "") -> AsyncIterator[str]:
-        """All ids below a path (empty, or ending in a slash), in byte order. They are read in pages of some hundred."""
+        """Yield all lease IDs below a path (empty, or ending in a slash) in byte order, reading them in pages."""
         folders = [(prefix, "")]
         while folders:
             folder, after = folders.pop()
@@ -177,6 +184,7 @@ class LeaseIndex:
         return self._by_mount.counts.total()
 
     def count(self, point: str) -> int:
+        """Return the number of leases of the mount at ``point``."""
         return self._by_mount.counts[point]
 
     @property
@@ -196,13 +204,15 @@ class LeaseIndex:
             raise
 
     def watched(self, quota: Hashable) -> int:
-        """The number of leases for a quota, as far as ``watch`` has counted them."""
+        """Return the number of leases that ``watch`` has counted for a quota so far."""
         watch = self.watches.get(quota)
         return watch.tally.counts[""] if watch else 0
 
     async def watch(self, quota: Hashable, mount: str, suffix: str, role: str) -> int:
-        """The number of leases for a quota with a path or role, as described at `Watch`. It is kept up to date from now
-        on as long as the quota exists. The first call counts all stored leases."""
+        """Return the number of leases for a quota with a path or role (see ``QuotaWatch``).
+
+        The first call scans the stored leases. The count is then kept up to date as long as the quota exists.
+        """
         watch = self.watches.get(quota)
         if watch is None:
             watch = self.watches[quota] = Watch(mount, suffix, role)
@@ -216,6 +226,7 @@ class LeaseIndex:
         return watch.tally.counts[""]
 
     async def _covered(self, watch: Watch) -> AsyncIterator[tuple[str, str]]:
+        """Yield the stored lease IDs that ``watch`` covers, each with an empty label."""
         async for id_ in self.below(watch.folder):
             if watch.covers(id_, await self.role_of(id_) if watch.role else ""):
                 yield id_, ""
@@ -229,7 +240,7 @@ class LeaseIndex:
         self._count_given_up(view, -1)
 
     async def given_up(self, limit: int = 0) -> list[str]:
-        """The ids of irrevocable leases, at most ``limit`` (0: all)."""
+        """Return up to ``limit`` IDs of irrevocable leases (0 for all)."""
         return [unescape(name) for name in await self._store.list(self._given_up, limit=limit)]
 
     def _count_given_up(self, view: View, change: int) -> None:
@@ -240,6 +251,8 @@ class LeaseIndex:
         on_commit(view, count)
 
     def _note(self, view: View, id_: str, role: str, *, present: bool) -> None:
+        """Update the mount and quota counts for an added or removed lease after the commit."""
+
         def count() -> None:
             self._by_mount.changed(id_, self.mount_of(id_), present=present)
             for watch in self.watches.values():

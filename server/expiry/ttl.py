@@ -27,10 +27,11 @@ def grant(
     start: float,
     now: float,
 ) -> Lifetime:
-    """The lifetime of a lease from ``now``, at its creation (``start == now``) or renewal; 0 if it cannot be extended.
+    """Calculate a lease's TTL from ``now``, at creation (``start == now``) or renewal. It is 0 if it cannot be
+    extended.
 
-    ``wanted`` is the requested lifetime; if it is 0, ``default`` applies. A periodic lease gets ``period`` at each
-    renewal, regardless of its age. Only ``explicit_max`` limits its total lifetime.
+    If ``requested`` is 0, ``default`` applies. A periodic lease gets ``period`` at each renewal, regardless of its age,
+    and only ``explicit_max`` limits its total lifetime.
     """
     warnings: list[str] = []
     limit = lesser(system_max, max_ttl, explicit_max)
@@ -52,15 +53,15 @@ def _remaining(start: float, limit: int, now: float) -> int:
     return max(0, round(start + limit - now))
 
 
-def _capped(what: str, value: str, asked: int, limit: int) -> str:
+def _capped(label: str, value: str, requested: int, limit: int) -> str:
     return (
-        f'{what} of "{duration_text(asked)}" exceeded the effective max_ttl of "{duration_text(limit)}"; '
+        f'{label} of "{duration_text(requested)}" exceeded the effective max_ttl of "{duration_text(limit)}"; '
         f"{value} is capped accordingly"
     )
 
 
 def duration_text(seconds: int) -> str:
-    """A duration in the format ``1h30m``, ``45s`` or ``0s``."""
+    """Format a duration as ``1h30m``, ``45s`` or ``0s``."""
     hours, rest = divmod(int(seconds), 3600)
     minutes, secs = divmod(rest, 60)
     return "".join(f"{n}{unit}" for n, unit in ((hours, "h"), (minutes, "m"), (secs, "s")) if n) or "0s"

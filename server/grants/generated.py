@@ -30,7 +30,7 @@ _ONLY_VISIBLE: Final = '  list_scan_response_keys_filter_path = "{{ .path }}{{ .
 
 @dataclass(frozen=True, slots=True)
 class GeneratedPolicy:
-    """The grant that a policy was meant to be. With ``flags``, it has a different effect."""
+    """The grant that a generated policy was meant to express. ``flags`` lists the ways in which its effect differs."""
 
     grant: KvGrant
     full_path: str
@@ -38,7 +38,7 @@ class GeneratedPolicy:
 
 
 def recognize(stored: StoredPolicy, router: Router) -> GeneratedPolicy | None:
-    """Return what the UI generated this policy for, or None if it did not generate it."""
+    """Return the grant for which the UI generated this policy, or None if the UI did not generate it."""
     first_rule = _FIRST_RULE.match(stored.text[:_MAX_FIRST_RULE_LENGTH])
     match = router.match(first_rule[1]) if first_rule else None
     if match is None or not endpoints_of(match[0]):
@@ -54,13 +54,14 @@ def recognize(stored: StoredPolicy, router: Router) -> GeneratedPolicy | None:
         for level in LEVELS:
             if stored.text == _generated_text(mount, path, level):
                 return _describe(stored, mount, path, level, edited=False)
-    named = _GENERATED_NAME.search(stored.policy.name)
-    if named and stored.text.startswith(_generated_text(mount, paths[0], named[1]).partition("\n}\n")[0]):
-        return _describe(stored, mount, paths[0], named[1], edited=True)
+    name_match = _GENERATED_NAME.search(stored.policy.name)
+    if name_match and stored.text.startswith(_generated_text(mount, paths[0], name_match[1]).partition("\n}\n")[0]):
+        return _describe(stored, mount, paths[0], name_match[1], edited=True)
     return None
 
 
 def _describe(stored: StoredPolicy, mount: Mount, path: str, level: str, *, edited: bool) -> GeneratedPolicy:
+    """Build the ``GeneratedPolicy`` for a recognized policy, with the flags that prevent its conversion."""
     full_path = mount.point + path
     flags = {
         WILDCARD: "*" in full_path or "{{" in full_path or has_wild_segment(full_path),
@@ -77,10 +78,10 @@ def _generated_text(mount: Mount, path: str, level: str) -> str:
     versioned = endpoints_of(mount) is V2_ENDPOINTS
     pattern = path + "*" * is_folder(path)
 
-    def rule(endpoint: str, capabilities: Iterable[str], more: str = "", name: str = pattern) -> str:
-        words = ", ".join(f'"{word}"' for word in capabilities)
+    def rule(endpoint: str, capabilities: Iterable[str], extra_lines: str = "", name: str = pattern) -> str:
+        quoted = ", ".join(f'"{capability}"' for capability in capabilities)
         prefix = f"{mount.point}{endpoint}/" if versioned else mount.point
-        return f'path "{prefix}{name}" {{\n  capabilities = [{words}]\n{more}}}\n'
+        return f'path "{prefix}{name}" {{\n  capabilities = [{quoted}]\n{extra_lines}}}\n'
 
     if level == WRITER:
         return rule("data", ("create", "update"))

@@ -44,7 +44,9 @@ _BEYOND_LEVEL: Final = {READER: ("update", "change"), WRITER: ("read", "read")}
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """An entity or group. ``path`` is the API path on which the caller needs permissions for it."""
+    """An entity or group that can hold grants. ``path`` is the API path on which the caller needs permissions for
+    it.
+    """
 
     directory: Directory[Any]
     record: Entity | Group
@@ -67,6 +69,7 @@ class Holder:
         return f"grant-{self.record.id}"
 
     def save(self, req: CoreRequest, **changes: Any) -> Holder:
+        """Store the entity or group with ``changes`` applied, and return the updated holder."""
         record = replace(self.record, **changes, last_update_time=req.tenant.clock.time())
         self.directory.save(req.root, record, self.record)
         return replace(self, record=record)
@@ -89,19 +92,21 @@ async def find_holder(req: CoreRequest, kind: str, id_: str, name: str) -> Holde
 
 async def holders_in(req: CoreRequest, mount: Mount) -> AsyncIterator[Holder]:
     """Yield the entities and groups that have grants in a mount, regardless of the caller's permissions."""
-    slices = Slices()
+    yielder = Slices()
     for directory in (directory_of(req, "entity"), directory_of(req, "group")):
         async for record in directory.with_grants(req.root, mount.entry.uuid):
-            await slices.next()
+            await yielder.next()
             yield Holder.by_id(directory, record)
 
 
 def may_see(req: CoreRequest, holder: Holder) -> bool:
+    """Return whether the caller may read the holder and its grants."""
     caller = FurtherRequests(req)
     return caller.may("read", holder.path) and caller.may("read", holder.policy_path)
 
 
 async def authorize_reading(req: CoreRequest, holder: Holder) -> None:
+    """Raise PermissionDenied unless the caller may read the holder's grants."""
     await FurtherRequests(req).ask("read", holder.policy_path, handler=nothing)
 
 
@@ -127,6 +132,7 @@ async def authorize_granting(req: CoreRequest, holder: Holder) -> None:
 
 
 def _attaching(holder: Holder) -> dict[str, Any]:
+    """Return the request body that would attach the holder's grant policy."""
     return {"policies": [*holder.record.policies, holder.policy_name]}
 
 
@@ -135,9 +141,11 @@ def mounts_by_uuid(req: CoreRequest) -> dict[str, Mount]:
 
 
 def levels_by_path(req: CoreRequest, grants: Iterable[KvGrant]) -> dict[str, str]:
-    """Return grants as the API shows them: each path with the current path of its mount."""
+    """Return grant levels by full path, including the current mount path, as the API shows them."""
     mounts = mounts_by_uuid(req)
-    return dict(sorted((mounts[each.mount].point + each.path, each.level) for each in grants if each.mount in mounts))
+    return dict(
+        sorted((mounts[grant.mount].point + grant.path, grant.level) for grant in grants if grant.mount in mounts)
+    )
 
 
 def locate(req: CoreRequest, path: str) -> tuple[Mount, str]:
@@ -151,7 +159,9 @@ def locate(req: CoreRequest, path: str) -> tuple[Mount, str]:
 
 
 def changed_grants(req: CoreRequest, grants: Iterable[KvGrant], changes: Mapping[str, Any]) -> list[KvGrant]:
-    """Apply levels by path to ``grants``. A level of None removes a grant. Raises InvalidRequest."""
+    """Return ``grants`` with ``changes`` (levels by path) applied. A level of None removes a grant. Raises
+    InvalidRequest.
+    """
     if len(changes) > MAX_GRANTS:
         raise InvalidRequest(f"an entity or group can have at most {MAX_GRANTS} grants")
     result = {(grant.mount, grant.path): grant for grant in grants}
@@ -176,25 +186,27 @@ def grant_path_problem(path: str) -> str:
 
 
 async def set_grants(
-    req: CoreRequest, holder: Holder, grants: Iterable[KvGrant], *, dry_run: bool = False, **more: Any
+    req: CoreRequest, holder: Holder, grants: Iterable[KvGrant], *, dry_run: bool = False, **other_fields: Any
 ) -> list[str]:
-    """Replace the grants of a holder, and return warnings about the effect. ``more`` has other fields to change. The
-    caller must have been authorized. Raises InvalidRequest."""
+    """Replace the grants of a holder, and return warnings about the effect. Raises InvalidRequest.
+
+    ``other_fields`` are changed in the same record. The caller must have been authorized.
+    """
     new = tuple(sorted(grants, key=lambda grant: (grant.mount, grant.path)))
     if len(new) > MAX_GRANTS:
         raise InvalidRequest(f"an entity or group can have at most {MAX_GRANTS} grants")
     old, mounts = holder.record.grants, mounts_by_uuid(req)
-    warnings, slices = list[str](), Slices()
+    warnings, yielder = list[str](), Slices()
     for uuid in sorted({grant.mount for grant in {*old} ^ {*new}} & mounts.keys()):
         mount = mounts[uuid]
         await req.tenant.mounts.stored_entry(req.root, mount)  # conflicts with a request that disables the mount
         before, after = MountGrants(old, uuid), MountGrants(new, uuid)
         for path in sorted({path for path, _ in before.levels.items() ^ after.levels.items()}):
-            await slices.next()
+            await yielder.next()
             if len(warnings) < _MAX_WARNINGS or reduces(before.level(path), after.level(path)):
-                warnings += await _warnings(req, holder, mount, path, before, after, detaches=bool(more))
-    if not dry_run and (new != old or more):
-        holder.save(req, grants=new, **more)
+                warnings += await _warnings(req, holder, mount, path, before, after, detaches=bool(other_fields))
+    if not dry_run and (new != old or other_fields):
+        holder.save(req, grants=new, **other_fields)
     return warnings
 
 
@@ -238,7 +250,8 @@ async def is_denied(req: CoreRequest, holder: Holder, grant: KvGrant, detached: 
 
 
 def _denies(acl: ACL, api_path: str) -> bool:
-    return any("deny" in words for words in acl.sources(acl.allow("read", api_path).path).values())
+    """Return whether the ACL rule that matches ``api_path`` has the ``deny`` capability."""
+    return any("deny" in capabilities for capabilities in acl.sources(acl.allow("read", api_path).path).values())
 
 
 async def _other_access(req: CoreRequest, holder: Holder, mount: Mount, path: str, level: str) -> list[str]:

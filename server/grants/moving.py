@@ -1,6 +1,6 @@
 """Moves grants together with their secrets, in the transaction of ``sys/move``.
 
-A grant follows only if that cannot expose anything else. Otherwise it stays, and the response says who loses access.
+A grant is moved only if that cannot expose other secrets. Otherwise it stays, and the response lists who loses access.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class GrantMove:
         self.followed = 0
 
     async def run(self) -> list[str]:
-        """Move the grants that may follow, and return warnings about those who lose access."""
+        """Move the grants that can safely be moved, and return warnings about holders that lose access."""
         named, unnamed = list[str](), 0
         for holder in [holder async for holder in holders_in(self._req, self._source.mount)]:
             before = MountGrants(holder.record.grants, self._source.mount.entry.uuid)
@@ -64,7 +64,7 @@ class GrantMove:
         return [f"The move reduces or removes the access that grants gave to: {', '.join(named)}."]
 
     async def _follow(self, holder: Holder) -> tuple[KvGrant, ...]:
-        """Store and return the holder's grants after the move."""
+        """Move the holder's eligible grants to the target, store them, and return all of its grants."""
         source, target = self._source, self._target
         grants = {(grant.mount, grant.path): grant for grant in holder.record.grants}
         for grant in holder.record.grants:
@@ -82,6 +82,9 @@ class GrantMove:
         return result
 
     async def _may_follow(self, holder: Holder, old: str, new: str) -> bool:
+        """Return whether a grant can move from path ``old`` to ``new`` without exposing secrets or escalating
+        privileges.
+        """
         if not old or not new or grant_path_problem(new):  # a grant for a whole mount belongs to that mount
             return False
         if old not in self._moved:  # a folder, or a secret that does not exist yet and follows its folder
@@ -122,6 +125,7 @@ class GrantMove:
         return all(decision is not None and decision.allowed and not decision.conditional for decision in decisions)
 
     async def _loses_access(self, before: MountGrants, after: MountGrants) -> bool:
+        """Return whether any moved secret has a lower access level after the move than before."""
         for old, new in self._moved.items():
             await self._slices.next()
             if reduces(before.level(old), after.level(new)):

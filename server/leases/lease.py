@@ -29,13 +29,13 @@ class LeaseEntry(StoredRecord):
     kind: str
     issue_time: float
     expire_time: float
-    due: float  # the time of its entry in the expiry index: its expiry, or the next attempt to revoke it; 0 for none
-    ttl: int = 0  # the lifetime that its engine asked for
+    due: float  # time of its expiry index entry: the expiry or the next revocation attempt; 0 for none
+    ttl: int = 0  # the TTL that the engine requested
     max_ttl: int = 0
     renewable: bool = True
     internal: Mapping[str, Any] = field(default_factory=dict)
     token: str = ""  # key of the token with which the lease is revoked
-    bound: float = 0.0  # expiry of the batch token that got the lease, which cannot outlive it
+    bound: float = 0.0  # expiry of the batch token that owns the lease, which the lease cannot outlive
     last_renewal: float = 0.0
     failures: int = 0  # consecutive failed revocations
     error: str = ""  # of the last revocation, if the lease is irrevocable
@@ -49,7 +49,7 @@ class LeaseEntry(StoredRecord):
         return bool(self.error)
 
     def lease(self) -> Lease:
-        """The lease in the form that engines get."""
+        """Convert the entry to the ``Lease`` that engines receive."""
         return Lease(
             self.kind, self.ttl, self.max_ttl, self.renewable, self.internal, id=self.id, issue_time=self.issue_time
         )
@@ -58,7 +58,7 @@ class LeaseEntry(StoredRecord):
 def described(
     id_: str, path: str, issue: float, expire: float, renewal: float, renewable: bool, now: float
 ) -> dict[str, Any]:
-    """A lease, or a token's lease, in the format of the API. ``expire`` 0 means that it does not expire."""
+    """Format a lease, or a token's lease, for the API. An ``expire`` of 0 means that it does not expire."""
     return {
         "expire_time": rfc3339(expire) if expire else None,
         "id": id_,
@@ -71,10 +71,12 @@ def described(
 
 
 def lifetime(lease: Lease, ttls: tuple[int, int], increment: int, now: float, bound: float = 0.0) -> Lifetime:
-    """The lifetime of a lease from ``now``, when it is issued or renewed. ``ttls`` are the default and maximum of its
-    mount. ``bound`` is a time that it cannot outlive (0: none)."""
+    """Calculate a lease's TTL from ``now``, when it is issued or renewed.
+
+    ``ttls`` holds the mount's default and maximum TTL. ``bound`` is a time that the lease cannot outlive (0 for none).
+    """
     default, maximum = ttls
-    life = grant(
+    granted = grant(
         wanted=increment or lease.ttl,
         default=default,
         system_max=maximum,
@@ -82,19 +84,22 @@ def lifetime(lease: Lease, ttls: tuple[int, int], increment: int, now: float, bo
         start=lease.issue_time or now,
         now=now,
     )
-    if bound and now + life.ttl > bound:
-        return Lifetime(max(0, int(bound - now)), life.warnings)
-    return life
+    if bound and now + granted.ttl > bound:
+        return Lifetime(max(0, int(bound - now)), granted.warnings)
+    return granted
 
 
-def retry_delay(failures: int, luck: float) -> float:
-    """Seconds until the next attempt. The delay doubles with each failure, and varies by a quarter in both directions.
-    So the many leases of a database that was down are not all retried at the same time. ``luck`` is in [0, 1)."""
-    return float(_RETRY_SECONDS * 2 ** (failures - 1) * (0.75 + luck / 2))
+def retry_delay(failures: int, jitter: float) -> float:
+    """Return the seconds until the next revocation attempt, with exponential backoff.
+
+    ``jitter``, in [0, 1), varies the delay by up to 25% either way, so that the leases of a database that was down are
+    not all retried at the same time.
+    """
+    return float(_RETRY_SECONDS * 2 ** (failures - 1) * (0.75 + jitter / 2))
 
 
 def reason(error: Exception) -> str:
-    """The message for a failed call of an engine."""
+    """Return the error message for a failed engine call."""
     if isinstance(error, TimeoutError):
         return f"no answer within {EXTERNAL_SECONDS:.0f} seconds"
     return str(error) or type(error).__name__

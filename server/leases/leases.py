@@ -43,6 +43,8 @@ class Renewal(NamedTuple):
 
 
 class Leases:
+    """The lease manager of a namespace."""
+
     def __init__(
         self,
         namespace: Namespace,
@@ -56,8 +58,11 @@ class Leases:
         ttls: Callable[[str], tuple[int, int]],
         changed: Callable[[str, str], None],
     ) -> None:
-        """``ttls`` returns the default and maximum lease TTL of a mount point. ``changed`` is called after the commit
-        of a change, with ``issue``, ``renew``, ``revoke`` or ``expire``, and the ID of the lease."""
+        """Create the lease manager.
+
+        ``ttls`` returns the default and maximum lease TTL of a mount point. ``changed`` is called after each committed
+        change, with the operation (``issue``, ``renew``, ``revoke`` or ``expire``) and the lease ID.
+        """
         self._namespace = namespace
         self._store = store
         self._tokens = tokens
@@ -81,17 +86,17 @@ class Leases:
         return await self._tokens.by_key(view, key) if key else LeaseEntry.load(raw)
 
     async def describe(self, view: ReadView, id_: str) -> dict[str, Any] | None:
-        """A lease in the format of ``sys/leases/lookup``; None if there is none."""
-        found = await self.get(view, id_)
-        if found is None:
+        """Return a lease in the format of ``sys/leases/lookup``, or None if it does not exist."""
+        entry = await self.get(view, id_)
+        if entry is None:
             return None
-        if isinstance(found, TokenEntry):
-            issued, more = found.creation_time, {"browser": found.browser}
+        if isinstance(entry, TokenEntry):
+            issued, extra = entry.creation_time, {"browser": entry.browser}
         else:
-            issued, more = found.issue_time, {"revoke_error": found.error}
+            issued, extra = entry.issue_time, {"revoke_error": entry.error}
         now = self._clock.time()
-        shown = described(id_, found.path, issued, found.expire_time, found.last_renewal, found.renewable, now)
-        return shown | {name: text for name, text in more.items() if text}
+        data = described(id_, entry.path, issued, entry.expire_time, entry.last_renewal, entry.renewable, now)
+        return data | {name: text for name, text in extra.items() if text}
 
     async def owned_by(self, view: ReadView, token_key: str, limit: int) -> list[tuple[str, str]]:
         """Return the namespace ID and the lease ID of up to ``limit`` leases of a token."""
@@ -99,49 +104,51 @@ class Leases:
         return [(namespace_id, unescape(name)) for namespace_id, _, name in pointers]
 
     async def irrevocable(self, limit: int = 0) -> list[LeaseEntry]:
-        """Irrevocable leases, at most ``limit`` (0: all)."""
-        found = [await self.get(self._store, id_) for id_ in await self.index.given_up(limit)]
-        return [entry for entry in found if isinstance(entry, LeaseEntry)]
+        """Return up to ``limit`` irrevocable leases (0 for all)."""
+        entries = [await self.get(self._store, id_) for id_ in await self.index.given_up(limit)]
+        return [entry for entry in entries if isinstance(entry, LeaseEntry)]
 
     def accessor(self, id_: str) -> str:
-        """The accessor of the mount to which a lease id belongs."""
-        found = self._router.match(id_)
-        return found[0].entry.accessor if found else "mount-accessor-not-found"
+        """Return the accessor of the mount to which a lease ID belongs."""
+        match = self._router.match(id_)
+        return match[0].entry.accessor if match else "mount-accessor-not-found"
 
     def _point(self, id_: str) -> str:
-        found = self._router.match(id_)
-        if found:
-            return found[0].point
+        """Return the mount point under which a lease ID is counted."""
+        match = self._router.match(id_)
+        if match:
+            return match[0].point
         # The tokens of a disabled auth method are revoked after it was removed from the router.
         counted = [point for point in self.index.counts if id_.startswith(point)]
         return max(counted, key=len, default=id_.partition("/")[0] + "/")
 
     async def _role(self, id_: str) -> str:
-        found = await self.get(self._store, id_)
-        return found.login_role if isinstance(found, TokenEntry) else ""
+        """Return the login role if this is a token's lease, otherwise an empty string."""
+        entry = await self.get(self._store, id_)
+        return entry.login_role if isinstance(entry, TokenEntry) else ""
 
     # Issuing and renewing
 
     def lifetime(self, point: str, lease: Lease, increment: int = 0, bound: float = 0.0) -> Lifetime:
-        """The lifetime of a lease at the mount ``point``, if it is issued or renewed now."""
+        """Calculate the TTL of a lease of the mount at ``point``, if it is issued or renewed now."""
         return lifetime(lease, self._ttls(point), increment, self._clock.time(), bound)
 
     def identify(self, mount: Mount, path: str, lease: Lease) -> None:
-        """Set the id of a new lease. ``path`` is that of the request, below the mount."""
+        """Assign a random ID to a new lease. ``path`` is the request path, relative to the mount."""
         lease.id = f"{mount.point}{path}".rstrip("/") + "/" + random_id()
 
     async def give(self, view: View, mount: Mount, lease: Lease, token: TokenEntry | None) -> Lifetime:
         """Store a new lease, which is revoked together with ``token`` at the latest. Raises InvalidRequest.
 
-        Batch tokens are not stored. Their leases end when the token expires, or when its parent is revoked.
+        Batch tokens are not stored, so their leases are revoked when the token expires or its parent is revoked.
         """
         if token is not None and token.num_uses < 0:
             raise InvalidRequest(_ONE_USE)
         batch = token is not None and token.type == "batch"
         bound = token.expire_time if token is not None and batch else 0.0
-        life = self.lifetime(mount.point, lease, bound=bound)
+        granted = self.lifetime(mount.point, lease, bound=bound)
         now = self._clock.time()
-        end = now + life.ttl
+        end = now + granted.ttl
         entry = LeaseEntry(
             id=lease.id,
             kind=lease.kind,
@@ -156,9 +163,10 @@ class Leases:
             bound=bound,
         )
         self.add(view, entry)
-        return life
+        return granted
 
     def add(self, view: View, entry: LeaseEntry) -> None:
+        """Store a lease record with its token pointer and index entries."""
         self.index.add(view, entry.id, entry.dump())
         if entry.token:
             view.put(self._pointer(entry), b"", new=True)
@@ -168,7 +176,9 @@ class Leases:
             self.index.give_up(view, entry.id)
 
     async def give_back(self, mount: Mount, lease: Lease) -> None:
-        """Revoke a lease whose request failed after the engine had created something in another system."""
+        """Schedule the revocation of a lease whose request failed after the engine created something in an external
+        system.
+        """
         now = self._clock.time()
         entry = LeaseEntry(lease.id, lease.kind, now, now, now, renewable=False, internal=lease.internal)
 
@@ -185,15 +195,16 @@ class Leases:
 
     async def renew(self, id_: str, increment: int) -> tuple[LeaseEntry, Renewal]:
         """Renew a lease for ``increment`` seconds from now (0: its original lifetime). Raises InvalidRequest."""
-        found = await self.get(self._store, id_)
-        if isinstance(found, TokenEntry):
+        entry = await self.get(self._store, id_)
+        if isinstance(entry, TokenEntry):
             raise InvalidRequest(
-                "tokens cannot be renewed through this endpoint" if found.renewable else "lease is not renewable"
+                "tokens cannot be renewed through this endpoint" if entry.renewable else "lease is not renewable"
             )
-        external = isinstance(found, LeaseEntry) and self.is_external(found)
+        external = isinstance(entry, LeaseEntry) and self.is_external(entry)
         return await self._store.run(partial(self._renew, id_=id_, increment=increment), 1 if external else RERUNS)
 
     async def _renew(self, txn: Transaction, id_: str, increment: int) -> tuple[LeaseEntry, Renewal]:
+        """Renew a lease through its engine and store the new expiry, within ``txn``."""
         entry, now = await self.get(txn, id_), self._clock.time()
         if not isinstance(entry, LeaseEntry):
             raise InvalidRequest("lease not found")
@@ -205,30 +216,30 @@ class Leases:
             raise InvalidRequest("lease is not renewable")
         mount, request = self.request(txn, entry, "renew")
         lease = await mount.engine.renew(request, entry.lease(), increment)
-        life = self.lifetime(mount.point, lease, increment, entry.bound)
-        if life.ttl <= 0:
+        granted = self.lifetime(mount.point, lease, increment, entry.bound)
+        if granted.ttl <= 0:
             raise InvalidRequest("past the max TTL, cannot renew")
         response = lease.renewal_response or Response()
-        renewal = Renewal(life.ttl, [*response.warnings, *life.warnings], response.data)
-        end = now + life.ttl
+        renewal = Renewal(granted.ttl, [*response.warnings, *granted.warnings], response.data)
+        end = now + granted.ttl
         txn.on_commit(partial(self.changed, "renew", id_))
         return self.change(txn, entry, expire_time=end, due=end, ttl=lease.ttl, max_ttl=lease.max_ttl,
                            last_renewal=now, renewable=lease.renewable, internal=lease.internal), renewal  # fmt: skip
 
-    # For issuing, renewing and revoking
+    # Shared by issuing, renewal and revocation
 
     def is_external(self, entry: LeaseEntry) -> bool:
-        """Whether the lease belongs to something in another system."""
-        found = self._router.owner(entry.id)
-        kind = found[0].engine.lease_kinds.get(entry.kind) if found else None
+        """Return whether the lease is for a secret in an external system."""
+        match = self._router.owner(entry.id)
+        kind = match[0].engine.lease_kinds.get(entry.kind) if match else None
         return kind is not None and kind.external
 
     def request(self, txn: Transaction, entry: LeaseEntry, op: str) -> tuple[Mount, Request]:
-        """The request for an engine to renew or revoke a lease. Raises InvalidRequest if there is no engine."""
-        found = self._router.owner(entry.id)
-        if found is None:
+        """Build the engine request to renew or revoke a lease. Raises InvalidRequest if its mount no longer exists."""
+        match = self._router.owner(entry.id)
+        if match is None:
             raise InvalidRequest(f"there is no engine at {entry.path}")
-        mount, rest = found
+        mount, rest = match
         return mount, Request(
             op, rest.rpartition("/")[0], PrefixView(txn, mount.prefix), id=entry.id, mount_point=mount.point
         )
@@ -245,15 +256,18 @@ class Leases:
         return changed
 
     def forget(self, txn: Transaction, entry: LeaseEntry) -> None:
+        """Delete a lease with its index entries and token pointer, without calling its engine."""
         self.index.remove(txn, entry.id)
         self._unschedule(txn, entry)
         if entry.token:
             txn.delete(self._pointer(entry))
 
     def _pointer(self, entry: LeaseEntry) -> str:
+        """Return the storage key of the pointer from a lease's token to the lease."""
         return f"{of_token(entry.token)}{self._namespace.id}.{escape(entry.id)}"
 
     def _unschedule(self, txn: Transaction, entry: LeaseEntry) -> None:
+        """Remove a lease from the expiry index and from the index of irrevocable leases."""
         if entry.due:
             self._expiry.remove(txn, entry.due, LEASE, escape(entry.id))
         if entry.irrevocable:
@@ -261,5 +275,5 @@ class Leases:
 
 
 def of_token(token_key: str) -> str:
-    """The folder with the pointers to the leases of a token, each named ``<namespace id>.<lease id>``."""
+    """Return the storage prefix of a token's lease pointers, each named ``<namespace id>.<lease id>``."""
     return f"{prefix_of(token_key)}sys/lease/token/{token_key}/"

@@ -35,9 +35,9 @@ from .leases import LEASE, Leases, of_token
 
 _log = logging.getLogger("caveau.server.revocations")
 _OF_TOKEN, _UNDER_PREFIX = "leases-of", "leases-under"  # kinds of entries in the expiry index
-_AT_ONCE = 500  # tokens of a disabled mount that are deleted before the request is answered
-_SIDE_BY_SIDE = 8  # concurrent revocations for one request
-_REMEMBERED = 10_000  # most leases to remember that were cut short, since a million may wait for a database
+_AT_ONCE = 500  # tokens of a disabled mount that are deleted before the response is sent
+_SIDE_BY_SIDE = 8  # per request
+_REMEMBERED = 10_000  # bounded, because a million revoked leases may be waiting for a database
 
 
 class RevocationFailed(InvalidRequest):
@@ -45,8 +45,10 @@ class RevocationFailed(InvalidRequest):
 
 
 class Revocations:
-    """Revokes the leases of a namespace. ``others`` returns the revocations of another one by its id, or None if it was
-    deleted."""
+    """Revokes the leases of a namespace.
+
+    ``others`` returns the ``Revocations`` of another namespace by its ID, or None if that namespace was deleted.
+    """
 
     def __init__(
         self,
@@ -71,7 +73,7 @@ class Revocations:
         self._others = others
         self._timing = timing
         self._locks = NamedLocks()  # by id
-        self._cut_short = OrderedDict[str, None]()  # leases that end before their time, until they are revoked
+        self._cut_short = OrderedDict[str, None]()  # leases revoked before their expiry, until revocation completes
         self.luck: Callable[[], float] = secrets.SystemRandom().random
         expiry.register(
             LEASE,
@@ -92,12 +94,12 @@ class Revocations:
         """
         async with self._locks(id_):
             began = perf_counter()
-            found = await self._leases.get(self._store, id_)
-            external = isinstance(found, LeaseEntry) and self._leases.is_external(found)
+            entry = await self._leases.get(self._store, id_)
+            external = isinstance(entry, LeaseEntry) and self._leases.is_external(entry)
             try:
                 await self._store.run(partial(self._take_back, id_=id_, force=force), 1 if external else RERUNS)
-                if isinstance(found, TokenEntry):
-                    await self._tokens.trees.ended(found.key)
+                if isinstance(entry, TokenEntry):
+                    await self._tokens.trees.ended(entry.key)
             except Unavailable as error:
                 if not external or isinstance(error, Sealed):
                     raise
@@ -107,6 +109,9 @@ class Revocations:
                 self._timing.observe(perf_counter() - began)
 
     async def _take_back(self, txn: Transaction, id_: str, force: bool) -> None:
+        """Revoke a lease or token within ``txn``. Raises RevocationFailed if the engine fails, unless ``force`` is
+        set.
+        """
         entry = await self._leases.get(txn, id_)
         if isinstance(entry, TokenEntry):
             await self._tokens.trees.revoke(txn, entry.key)
@@ -139,23 +144,25 @@ class Revocations:
             self._end_now(txn, entry, due=self._clock.time(), failures=0, error="")
 
     def _end_now(self, txn: Transaction, entry: LeaseEntry, **changes: Any) -> None:
-        """Store a lease that has to be revoked. It is over, even if it could have lasted longer."""
+        """Mark a lease as expired now, and store it with ``changes``, pending its revocation."""
         now = self._clock.time()
         if not is_over(entry.expire_time, now):
             txn.on_commit(partial(self._remember, entry.id))
         self._leases.change(txn, entry, expire_time=min(entry.expire_time, now), **changes)
 
     def _remember(self, id_: str) -> None:
-        """Remember that a lease was cut short. Of the oldest of many, events will say that they expired."""
+        """Record that a lease was revoked before its expiry. Evicted leases are reported as expired in events."""
         self._cut_short[id_] = None
         if len(self._cut_short) > _REMEMBERED:
             self._cut_short.popitem(last=False)
 
     def _forget(self, txn: Transaction, entry: LeaseEntry) -> None:
+        """Delete a lease, and publish its event after the commit."""
         self._leases.forget(txn, entry)
         txn.on_commit(partial(self._ended, entry.id, over=is_over(entry.expire_time, self._clock.time())))
 
     def _ended(self, id_: str, *, over: bool) -> None:
+        """Report a deleted lease as expired or revoked."""
         expired = over and id_ not in self._cut_short
         self._cut_short.pop(id_, None)
         self._leases.changed("expire" if expired else "revoke", id_)
@@ -163,51 +170,51 @@ class Revocations:
     async def revoke_prefix(
         self, prefix: str, *, force: bool = False, tokens: bool = True, persist: bool = True
     ) -> None:
-        """Revoke all leases under a path, or the one with this id. Those of tokens are only included with ``tokens``.
-        Errors do not stop it if it is to ``persist``.
+        """Revoke all leases under a path, or the lease with this ID.
 
-        Raises RevocationFailed with the first error and the number of failures.
+        Token leases are included only if ``tokens`` is set. With ``persist``, revocation continues after errors. Raises
+        RevocationFailed with the first error and the number of failures.
         """
         failures: list[tuple[str, CaveauError]] = []
-        tried = 0
+        attempted = 0
 
-        async def take(id_: str) -> None:
-            nonlocal tried
+        async def revoke_one(id_: str) -> None:
+            nonlocal attempted
             if failures and not persist:
                 return
             if not tokens and key_of_lease(id_, await self._store.get(self._leases.index.key(id_)) or b""):
                 return
-            tried += 1
+            attempted += 1
             try:
                 await self.revoke(id_, force=force)
             except RevocationFailed as error:
                 failures.append((id_, error))
 
         if prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
-            await take(prefix)
+            await revoke_one(prefix)
         else:
-            await _side_by_side(self._leases.index.below(_folder(prefix)), take)
+            await _side_by_side(self._leases.index.below(_folder(prefix)), revoke_one)
         if failures:
             id_, error = failures[0]
-            raise RevocationFailed(f'failed to revoke "{id_}" ({len(failures)} / {tried}): {error}')
+            raise RevocationFailed(f'failed to revoke "{id_}" ({len(failures)} / {attempted}): {error}')
 
     async def revoke_prefix_later(self, prefix: str) -> None:
         """Revoke all current leases under a path in the background."""
 
-        async def note(txn: Transaction) -> None:
+        async def schedule(txn: Transaction) -> None:
             self.end_prefix(txn, prefix)
 
         if prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
             await self.revoke_later(prefix)
         else:
-            await self._store.run(note)
+            await self._store.run(schedule)
             self._expiry.wake()
 
     def end_tokens(self, view: View, point: str) -> Callable[[], Awaitable[bool]]:
         """Revoke all tokens that the auth mount at ``point`` has issued.
 
-        They are refused after the commit. Then call the returned function: it deletes them if they are few, and returns
-        whether it did. Otherwise they are deleted in the background.
+        The tokens are rejected from the commit on. Then call the returned function: it deletes them if there are few,
+        and returns whether it did. Otherwise they are deleted in the background.
         """
         tokens = self._tokens
         until = tokens.disabled.add(view, self._namespace, point, self._clock.time())
@@ -226,25 +233,27 @@ class Revocations:
         return finish
 
     def end_prefix(self, view: View, prefix: str, until: float = 0.0) -> Callable[[], Awaitable[None]]:
-        """Schedule the revocation of all leases under a path that were issued ``until`` this time (0: now), in the
-        background after the commit. The returned function does this immediately."""
+        """Schedule the background revocation of all leases under a path that were issued up to ``until`` (0 for now).
+
+        Returns a function that runs the revocation immediately.
+        """
         now, name = until or self._clock.time(), escape(prefix)
         self._expiry.add(view, now, _UNDER_PREFIX, name)
         due = Due(self._expiry.key(now, _UNDER_PREFIX, name), _UNDER_PREFIX, name, now)
         return partial(self._expire_under_prefix, due)
 
-    # For the expiry index
+    # Expiry handlers
 
     def _lane(self, due: Due) -> Lane:
-        """The lane of a lease depends on its mount. If the mount only uses the store, its leases expire together."""
-        found = self._router.owner(unescape(due.id))
-        if found is None:
+        """Return the expiry lane of a lease's mount. The lane is shared if the mount uses no external system."""
+        match = self._router.owner(unescape(due.id))
+        if match is None:
             return Lane(LEASE, shared=False)
-        kinds = found[0].engine.lease_kinds
-        return Lane(found[0].point, not any(kind.external for kind in kinds.values()))
+        kinds = match[0].engine.lease_kinds
+        return Lane(match[0].point, not any(kind.external for kind in kinds.values()))
 
     async def _end(self, txn: Transaction, name: str) -> None:
-        """Revoke a lease that only exists in the store."""
+        """Revoke a due lease that exists only in storage, within ``txn``."""
         entry = await self._leases.get(txn, unescape(name))
         if isinstance(entry, LeaseEntry) and entry.due and is_over(entry.due, self._clock.time()):
             mount, request = self._leases.request(txn, entry, "revoke")
@@ -252,6 +261,7 @@ class Revocations:
             self._forget(txn, entry)
 
     async def _expire(self, due: Due) -> None:
+        """Revoke the lease of a due index entry, or delete the entry if it is stale."""
         id_ = unescape(due.id)
         entry = await self._leases.get(self._store, id_)
         if isinstance(entry, LeaseEntry) and self._expiry.key(entry.due, LEASE, due.id) == due.key:
@@ -260,10 +270,12 @@ class Revocations:
             await self._store.remove(due.key)
 
     async def _expire_of_token(self, due: Due) -> None:
+        """Revoke all leases of a revoked token, and then delete the index entry."""
         await _side_by_side(self._of_token(due.id), partial(self._try_anywhere, token=due.id))
         await self._store.remove(due.key)
 
     async def _of_token(self, key: str) -> AsyncIterator[str]:
+        """Yield the names of a token's lease pointers."""
         after = ""
         while names := await self._store.list(of_token(key), after, PAGE):
             for name in names:
@@ -273,17 +285,21 @@ class Revocations:
     async def _try_anywhere(self, name: str, token: str) -> None:
         """Revoke a lease, given the name of its pointer from a token. The lease can belong to a child namespace."""
         namespace, _, id_ = name.partition(".")
-        those = self if namespace == self._namespace.id else await self._others(namespace)
-        if those is None:  # the namespace was deleted with everything in it
+        revocations = self if namespace == self._namespace.id else await self._others(namespace)
+        if revocations is None:  # the namespace was deleted with everything in it
             await self._store.remove(of_token(token) + name)
         else:
-            await those._try(unescape(id_))
+            await revocations._try(unescape(id_))
 
     async def _expire_under_prefix(self, due: Due) -> None:
-        async def take(id_: str) -> None:
+        """Revoke the leases under a prefix that were issued up to the entry's time, and then delete the entry."""
+
+        async def revoke_one(id_: str) -> None:
             entry = await self._leases.get(self._store, id_)
-            given = 0.0 if entry is None else entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
-            if int(given * 1000) <= round(due.when * 1000):
+            issued_at = (
+                0.0 if entry is None else entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
+            )
+            if int(issued_at * 1000) <= round(due.when * 1000):
                 await self._try(id_)
 
         async def finish(txn: Transaction) -> None:
@@ -291,17 +307,18 @@ class Revocations:
             await self._tokens.disabled.remove(txn, self._namespace, folder, due.when)
 
         folder = _folder(unescape(due.id))
-        await _side_by_side(self._leases.index.below(folder), take)
+        await _side_by_side(self._leases.index.below(folder), revoke_one)
         await self._store.run(finish)
 
     async def _try(self, id_: str) -> None:
-        """Revoke a lease. If that fails, it is due again later, and finally becomes irrevocable."""
+        """Revoke a lease. If that fails, schedule a retry, and eventually mark the lease as irrevocable."""
         try:
             await self.revoke(id_)
         except RevocationFailed as error:
             await self._store.run(partial(self._note_failure, id_=id_, error=str(error)))
 
     async def _note_failure(self, txn: Transaction, id_: str, error: str) -> None:
+        """Record a failed revocation and schedule a retry. After too many failures, mark the lease as irrevocable."""
         entry, now = await self._leases.get(txn, id_), self._clock.time()
         if not isinstance(entry, LeaseEntry):
             return
@@ -319,31 +336,30 @@ class Revocations:
     # Repairs
 
     async def tidy(self) -> int:
-        """Repair inconsistent leases: those whose token no longer exists become due, and lease ids of deleted tokens
-        are deleted.
+        """Repair inconsistent leases, each in its own transaction, and return their number.
 
-        Each repair has its own transaction. Returns their number.
+        Leases whose token no longer exists become due, and the lease IDs of deleted tokens are deleted.
         """
-        found = 0
+        repaired = 0
         async for id_ in self._leases.index.below():
             raw = await self._store.get(self._leases.index.key(id_))
             if raw is None:
                 continue
-            own = key_of_lease(id_, raw)
-            token = own or LeaseEntry.load(raw).token
+            own_token_key = key_of_lease(id_, raw)
+            token = own_token_key or LeaseEntry.load(raw).token
             if token and await self._tokens.by_key(self._store, token) is None:
-                found += 1
-                await (self.revoke(id_) if own else self.revoke_later(id_))
-        return found
+                repaired += 1
+                await (self.revoke(id_) if own_token_key else self.revoke_later(id_))
+        return repaired
 
 
 async def end_with_tokens(view: View, tokens: Sequence[TokenEntry], expiry_index: ExpiryIndex, now: float) -> None:
     """Make the leases of tokens due, in the transaction that revokes the tokens."""
-    owners, slices = list[str](), Slices()
+    owners, yielder = list[str](), Slices()
     for token in tokens:
         if await view.list(of_token(token.key), limit=1):
             owners.append(token.key)
-        await slices.next()
+        await yielder.next()
     for key in owners:
         expiry_index.add(view, prefix_of(key), now, _OF_TOKEN, key)
     if owners:
@@ -355,7 +371,7 @@ def _folder(prefix: str) -> str:
 
 
 async def _side_by_side(ids: AsyncIterator[str], work: Callable[[str], Awaitable[None]]) -> None:
-    """Call ``work`` for all ids, several at a time. The first exception stops it."""
+    """Call ``work`` for all IDs with bounded concurrency. Stop at the first exception and raise it."""
     lock = asyncio.Lock()  # only one worker at a time can use the iterator
 
     async def worker() -> None:

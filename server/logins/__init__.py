@@ -1,5 +1,5 @@
-"""Creates tokens: the ``token`` auth method, and what every other auth method has in common.
+"""Creates tokens: the ``token`` auth method, and the logic that all other auth methods share.
 
-``logins`` turns an auth method's answer into a token, ``lockout`` refuses users after several wrong passwords,
-``token_auth`` and ``token_creation`` have the API of tokens, and ``token_roles`` has the rules for new ones.
+``logins`` turns an auth method's response into a token, and ``lockout`` locks users out after repeated failed logins.
+``token_auth`` and ``token_creation`` implement the token API, and ``token_roles`` the rules for new tokens.
 """

@@ -1,8 +1,8 @@
-"""Names the browser of a login in plain words, so that people recognize their own devices."""
+"""Derives a readable browser name from the User-Agent header, so that users can recognize their own devices."""
 
 from __future__ import annotations
 
-# By what the header User-Agent contains. Many also name another browser, which comes later here.
+# Keyed by User-Agent substring. Order matters: many browsers also mention one that is listed later.
 _BROWSERS = {
     "Edg": "Edge",
     "OPR/": "Opera",
@@ -26,9 +26,12 @@ _LONGEST = 500
 
 
 def named(user_agent: str) -> str:
-    """Such as "Firefox on Android"; empty for programs. All words are from here, whatever a client sends."""
+    """Return a description such as "Firefox on Android", or an empty string for clients that are not browsers.
+
+    The result contains only fixed names, never text from the client.
+    """
     if not user_agent.startswith("Mozilla/"):
         return ""
     text = user_agent[:_LONGEST]
-    found = (next((name for mark, name in known.items() if mark in text), "") for known in (_BROWSERS, _SYSTEMS))
-    return " on ".join(filter(None, found))
+    names = (next((name for marker, name in table.items() if marker in text), "") for table in (_BROWSERS, _SYSTEMS))
+    return " on ".join(filter(None, names))

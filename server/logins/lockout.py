@@ -1,4 +1,4 @@
-"""User lockout: after several consecutive failed logins, a user name is refused for some time.
+"""User lockout: after several consecutive failed logins, a user name is denied for some time.
 
 Failures are counted in memory. Active lockouts are also stored (``sys/lockout/<accessor>/<hash of the name>``), and
 loaded after a restart. Unknown names are treated in the same way, so that a lockout does not reveal which users exist.
@@ -52,7 +52,7 @@ class _Failures:
 
 
 class Lockout:
-    """The failed logins of a server. ``config`` returns the server's rules for a type of auth method."""
+    """Tracks failed logins and locks users out. ``config`` returns the server's settings for an auth method type."""
 
     def __init__(self, config: Callable[[str], UserLockoutConfig], clock: Clock) -> None:
         self._config = config
@@ -61,15 +61,14 @@ class Lockout:
         self._unknown: OrderedDict[tuple[str, str], _Failures] = OrderedDict()
 
     def check(self, mount: Mount, name: str) -> None:
-        """Raises PermissionDenied if ``name`` is locked out."""
+        """Raise PermissionDenied if ``name`` is locked out."""
         key = mount.entry.accessor, lockout_name(name)
         failures = self._known.get(key) or self._unknown.get(key)
         if failures is not None and self._locks(failures, self._rules(mount)):
             raise PermissionDenied
 
     async def failed(self, tenant: _Tenant, mount: Mount, name: str, *, known: bool) -> None:
-        """Count a failed login. ``known`` is whether the auth method knows the name. If this locks out the name, the
-        lockout is stored."""
+        """Count a failed login, and store the lockout if it causes one. ``known`` is whether the user exists."""
         rules, key, now = self._rules(mount), (mount.entry.accessor, lockout_name(name)), self._clock.time()
         if rules.disable_lockout:
             return
@@ -78,7 +77,7 @@ class Lockout:
         table.move_to_end(key)
         changes: dict[str, bytes | None] = {table.popitem(last=False)[1].key: None} if len(table) > limit else {}
         if failures.last + rules.lockout_counter_reset <= now or failures.count >= rules.lockout_threshold:
-            failures.count = 0  # the last failure is long ago, or a lockout has ended
+            failures.count = 0  # the counter reset interval has passed, or a lockout has expired
         failures.count += 1
         failures.last = now
         if self._locks(failures, rules):
@@ -89,19 +88,22 @@ class Lockout:
         await _store(tenant.store, changes)
 
     async def lock(self, tenant: _Tenant, mount: Mount, name: str, last: float) -> None:
-        """Store a lockout of a server that this one replaces. ``last``: the time of the last failure. It applies when
-        the namespace is opened the next time."""
+        """Store a lockout migrated from another server. It applies the next time that the namespace is opened.
+
+        ``last`` is the time of the last failed login.
+        """
         count = max(1, self._rules(mount).lockout_threshold)
         key, record = _record(tenant.namespace, mount.entry.accessor, lockout_name(name), count, last, known=True)
         await _store(tenant.store, {key: record})
 
     async def succeeded(self, tenant: _Tenant, mount: Mount, name: str) -> None:
+        """Reset a user's failure count after a successful login."""
         failures = self._known.pop((mount.entry.accessor, lockout_name(name)), None)
         if failures is not None:
             await _store(tenant.store, {failures.key: None})
 
     def created(self, view: View, mount: Mount, name: str) -> None:
-        """Forget the failures of a name that had no user until the transaction of ``view``."""
+        """Clear the failures counted for a name before its user was created in the transaction of ``view``."""
         key = mount.entry.accessor, lockout_name(name)
         if (failures := self._unknown.get(key)) is not None:
             if failures.key:
@@ -111,7 +113,7 @@ class Lockout:
     async def load(self, tenant: _Tenant) -> None:
         """Load the lockouts of a namespace that is being opened, and delete expired ones."""
         mounts = {mount.entry.accessor: mount for mount in tenant.router}
-        over: dict[str, bytes | None] = {}
+        expired: dict[str, bytes | None] = {}
         folder = _folder(tenant.namespace)
         for accessor in await tenant.store.list(folder):
             for name in await tenant.store.list(folder + accessor):
@@ -124,22 +126,24 @@ class Lockout:
                         table = self._known if record["known"] else self._unknown
                         table.setdefault((mount.entry.accessor, record["name"]), failures)
                         continue
-                over[key] = None
-        await _store(tenant.store, over)
+                expired[key] = None
+        await _store(tenant.store, expired)
 
     def forget(self, tenant: _Tenant) -> None:
-        """Forget the failures in a namespace that was deleted."""
+        """Drop the failure counts of a deleted namespace."""
         for table in (self._known, self._unknown):
             for key in [key for key, failures in table.items() if failures.tenant is tenant]:
                 del table[key]
 
     def locked(self, namespace: Namespace, accessor: str = "") -> list[tuple[Namespace, dict[str, list[str]]]]:
-        """The locked names by mount accessor, for this namespace and each one below it."""
-        found: dict[str, tuple[Namespace, dict[str, list[str]]]] = {}
-        for (of, name), where in sorted(self._locked(), key=lambda each: each[0]):
-            if accessor in ("", of) and where.path.startswith(namespace.path):
-                found.setdefault(where.path, (where, {}))[1].setdefault(of, []).append(name)
-        return [found[path] for path in sorted(found)]
+        """Return the locked-out names by mount accessor, for this namespace and each descendant."""
+        by_path: dict[str, tuple[Namespace, dict[str, list[str]]]] = {}
+        for (mount_accessor, name), user_namespace in sorted(self._locked(), key=lambda item: item[0]):
+            if accessor in ("", mount_accessor) and user_namespace.path.startswith(namespace.path):
+                by_path.setdefault(user_namespace.path, (user_namespace, {}))[1].setdefault(mount_accessor, []).append(
+                    name
+                )
+        return [by_path[path] for path in sorted(by_path)]
 
     @property
     def count(self) -> int:
@@ -147,7 +151,7 @@ class Lockout:
         return len(self._locked())
 
     def _locked(self) -> list[tuple[tuple[str, str], Namespace]]:
-        """Accessor and name of each lockout, under the current rules of its mount."""
+        """Return the (accessor, name) key and the namespace of each lockout, under the mount's current settings."""
         tenants = {failures.tenant for failures in self._known.values()}
         mounts = {mount.entry.accessor: mount for tenant in tenants for mount in tenant.router}
         return [
@@ -157,27 +161,28 @@ class Lockout:
         ]
 
     def namespaces_of(self, accessor: str, name: str) -> set[str]:
-        """The paths of the namespaces in which failures of a name are counted."""
+        """Return the paths of the namespaces in which failures of a name are counted."""
         key = accessor, lockout_name(name)
         return {table[key].tenant.namespace.path for table in (self._known, self._unknown) if key in table}
 
     async def unlock(self, tenant: _Tenant, accessor: str, name: str) -> None:
         """Reset the failures of a name, for a mount in this namespace or below it."""
         key = accessor, lockout_name(name)
-        ended: dict[str, bytes | None] = {}
+        deletions: dict[str, bytes | None] = {}
         for table in (self._known, self._unknown):  # a user may have been created after the failed logins
             failures = table.get(key)
             if failures is not None and failures.tenant.namespace.path.startswith(tenant.namespace.path):
                 del table[key]
-                ended[failures.key] = None
-        await _store(tenant.store, ended)
+                deletions[failures.key] = None
+        await _store(tenant.store, deletions)
 
     async def end_all(self) -> None:
-        """Reset the failures of all names that exist."""
+        """Unlock all existing users and reset their failure counts."""
         for (accessor, name), failures in list(self._known.items()):
             await self.unlock(failures.tenant, accessor, name)
 
     def _locks(self, failures: _Failures, rules: UserLockoutConfig) -> bool:
+        """Return whether ``failures`` currently amounts to a lockout under ``rules``."""
         return (
             not rules.disable_lockout
             and 0 < rules.lockout_threshold <= failures.count
@@ -185,7 +190,7 @@ class Lockout:
         )
 
     def _rules(self, mount: Mount) -> UserLockoutConfig:
-        """The rules of the mount, or those of the server for each setting that is not tuned."""
+        """Return the mount's lockout settings, falling back to the server's for those that are not tuned."""
         rules = self._config(mount.entry.type)
         tuned = mount.entry.config.user_lockout_config
         if not tuned:
@@ -201,15 +206,16 @@ class Lockout:
 
 
 def lockout_name(name: str) -> str:
-    """The name under which failures are counted. It is hashed if it is too long or not printable.
+    """Return the normalized name under which failures are counted. Long or unprintable names are hashed.
 
-    All spellings that a directory treats as equal share one count: it may ignore case, accents and repeated spaces.
+    All spellings that a user directory may treat as equal share one count, so case, accents and repeated spaces are
+    ignored.
     """
     name = " ".join(name.split())
-    if len(name) > _LONGEST:  # no user has it, and the time for normalizing grows with the square of the length
+    if len(name) > _LONGEST:  # no user has such a name, and normalizing it takes quadratic time
         return _hashed(name)
     if not name.isascii():
-        name = "".join(each for each in unicodedata.normalize("NFKD", name) if unicodedata.category(each)[0] != "M")
+        name = "".join(char for char in unicodedata.normalize("NFKD", name) if unicodedata.category(char)[0] != "M")
     name = " ".join(name.casefold().split())
     return name if len(_encoded(name)) <= _LONGEST and name.isprintable() else _hashed(name)
 
@@ -229,13 +235,16 @@ def _folder(namespace: Namespace) -> str:
 def _record(
     namespace: Namespace, accessor: str, name: str, count: int, last: float, *, known: bool
 ) -> tuple[str, bytes]:
+    """Return the storage key and the serialized record of a lockout."""
     record = {"name": name, "count": count, "last": last, "known": known}
     return f"{_folder(namespace)}{accessor}/{_hashed(name)}", orjson.dumps(record)
 
 
 async def _store(store: Store, changes: Mapping[str, bytes | None]) -> None:
-    """Store lockouts, or delete them (None). Failures without a lockout have an empty key. If this fails, the lockouts
-    in memory still apply."""
+    """Store lockout records, or delete those that are None. Empty keys (failures without a lockout) are skipped.
+
+    Storage errors are only logged, because the lockouts in memory still apply.
+    """
     try:
         if any(changes):
             await store.change({key: record for key, record in changes.items() if key})
@@ -244,5 +253,5 @@ async def _store(store: Store, changes: Mapping[str, bytes | None]) -> None:
 
 
 async def stored(view: ReadView, namespaces: Iterable[Namespace]) -> list[Namespace]:
-    """The namespaces that may have lockouts from before the last start."""
-    return [each for each in namespaces if await view.list(_folder(each), limit=1)]
+    """Return the namespaces that have stored lockouts, which may have expired."""
+    return [namespace for namespace in namespaces if await view.list(_folder(namespace), limit=1)]

@@ -1,5 +1,4 @@
-"""Logins: converts an auth method's `Auth` to a token, in the transaction of the request, and calls the method at
-renewals."""
+"""Logins: converts an auth method's `Auth` to a token in the request's transaction, and calls the method on renewal."""
 
 from __future__ import annotations
 
@@ -31,8 +30,10 @@ _LIMITS, _NAMES = tuple(_BUCKETS), tuple(_BUCKETS.values())
 
 
 async def log_in(req: CoreRequest, response: Response) -> None:
-    """Create the token for a login, or ask for a second factor. Raises InvalidRequest, and CaveauError if the engine
-    may not return ``auth`` here."""
+    """Create the token for a login, or start MFA if it is required.
+
+    Raises InvalidRequest, or CaveauError if the engine returned ``auth`` outside a login path.
+    """
     if not req.incoming.outcome.login:
         raise CaveauError(
             f"the engine at {req.mount.point} returned auth, which only the login path of an auth method may do"
@@ -71,7 +72,7 @@ async def issue(
     # Batch tokens are not stored, so their uses cannot be counted.
     kind = "service" if auth.num_uses else token_type(mount.entry.config.token_type, auth.token_type)
     default, maximum = tenant.ttls(mount.point)
-    life = grant(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
+    granted = grant(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
                  explicit_max=auth.explicit_max_ttl, period=auth.period, start=now, now=now)  # fmt: skip
     browser = named(req.incoming.headers.get("User-Agent", "")) if kind == "service" else ""
     entry = TokenEntry(
@@ -79,7 +80,7 @@ async def issue(
         path=path,
         policies=policies,
         creation_time=now,
-        creation_ttl=life.ttl,
+        creation_ttl=granted.ttl,
         type=kind,
         display_name=f"{mount.entry.path.replace('/', '-')}{auth.display_name}".removesuffix("-"),
         meta=auth.meta,
@@ -96,8 +97,8 @@ async def issue(
     entry, text = await tenant.tokens.create(req.root, entry)
     token_created(req, entry)
     response.auth = auth_wire(req, entry, text, () if profile is None else profile.policies)
-    if life.warnings:
-        response.warnings = [*response.warnings, *life.warnings]
+    if granted.warnings:
+        response.warnings = [*response.warnings, *granted.warnings]
 
 
 async def attempt(req: CoreRequest, name: str, handler: Callable[[CoreRequest, Params], Awaitable[Any]], params: Params
@@ -106,7 +107,7 @@ async def attempt(req: CoreRequest, name: str, handler: Callable[[CoreRequest, P
     lockout, mount = req.tenant.current.lockout, req.mount
     lockout.check(mount, name)
     try:
-        answer = await handler(req, params)
+        result = await handler(req, params)
     except InvalidCredentials as error:
         lockout.check(mount, name)
         if error.counts:
@@ -114,12 +115,15 @@ async def attempt(req: CoreRequest, name: str, handler: Callable[[CoreRequest, P
         raise
     lockout.check(mount, name)  # concurrent guesses must not bypass the lockout, even if one is correct
     await lockout.succeeded(req.tenant, mount, name)
-    return answer
+    return result
 
 
 def token_type(required: str | None, chosen: str) -> str:
-    """service or batch. What the mount or token role requires counts first, then the choice of the auth method or
-    client, and then the default of the mount or role."""
+    """Return the token type, ``service`` or ``batch``.
+
+    A type that the mount or token role requires takes precedence, then the choice of the auth method or client, then
+    the default of the mount or role.
+    """
     for kind in (required or "", chosen):
         if kind in ("service", "batch"):
             return kind
@@ -127,15 +131,15 @@ def token_type(required: str | None, chosen: str) -> str:
 
 
 async def renewal(req: CoreRequest, entry: TokenEntry, increment: int, now: float) -> tuple[TokenEntry, Lifetime]:
-    """Ask the auth method of a token about its renewal. Raises InvalidRequest if it cannot be renewed.
+    """Call a token's auth method to renew it, and return the updated entry with its new TTL.
 
-    ``now`` is in seconds since the epoch.
+    ``now`` is in seconds since the epoch. Raises InvalidRequest if the token cannot be renewed.
     """
-    home = await req.tenant.home(entry)
-    found = home.router.match(entry.path)
-    if found is None:
+    token_tenant = await req.tenant.home(entry)
+    match = token_tenant.router.match(entry.path)
+    if match is None:
         raise InvalidRequest("the auth method of this token no longer exists, so it cannot be renewed")
-    mount, path = found
+    mount, path = match
     auth = Auth(
         list(entry.policies),
         display_name=entry.display_name,
@@ -147,32 +151,34 @@ async def renewal(req: CoreRequest, entry: TokenEntry, increment: int, now: floa
         token_type=entry.type,
         internal=entry.internal,
     )
-    call = CoreRequest("update", path, PrefixView(req.root, mount.prefix), id=req.id, mount_point=mount.point,
+    renew_request = CoreRequest("update", path, PrefixView(req.root, mount.prefix), id=req.id, mount_point=mount.point,
                        remote_address=req.remote_address, peer_certificates=req.peer_certificates,
                        incoming=req.incoming)  # fmt: skip
     try:
-        auth = await mount.engine.renew_login(call, auth)
+        auth = await mount.engine.renew_login(renew_request, auth)
     except InvalidRequest as error:
         raise MultipleErrors(f"failed to renew entry: {error}") from None
     if entry.entity_id and auth.group_aliases is not None:
-        profile = await home.identity.profile(req.root, entry.entity_id)  # the entity may have been merged
+        profile = await token_tenant.identity.profile(req.root, entry.entity_id)  # the entity may have been merged
         if profile is not None:
-            await home.identity.refresh_groups(req.root, mount.entry, profile.id, auth.group_aliases)
-    default, maximum = home.ttls(mount.point)
-    life = grant(wanted=increment, default=auth.ttl or default, system_max=maximum, max_ttl=auth.max_ttl,
+            await token_tenant.identity.refresh_groups(req.root, mount.entry, profile.id, auth.group_aliases)
+    default, maximum = token_tenant.ttls(mount.point)
+    granted = grant(wanted=increment, default=auth.ttl or default, system_max=maximum, max_ttl=auth.max_ttl,
                  explicit_max=lesser(entry.explicit_max_ttl, auth.explicit_max_ttl), period=auth.period,
                  start=entry.creation_time, now=now)  # fmt: skip
-    return entry._replace(period=auth.period), life
+    return entry._replace(period=auth.period), granted
 
 
 def auth_wire(
-    req: CoreRequest, entry: TokenEntry, text: str, more: tuple[str, ...], ttl: int | None = None
+    req: CoreRequest, entry: TokenEntry, text: str, extra_policies: tuple[str, ...], ttl: int | None = None
 ) -> dict[str, Any]:
-    """The ``auth`` object of an answer with a new or renewed token. ``more`` has the policies of its entity and
-    groups."""
+    """Build the ``auth`` object of a response with a new or renewed token.
+
+    ``text`` is the client token, and ``extra_policies`` are the policies of its entity and groups.
+    """
     if req.incoming.outcome.audit is not None:
         req.incoming.outcome.audit.given = entry
-    wire: dict[str, Any] = {
+    auth: dict[str, Any] = {
         "client_token": text,
         "accessor": entry.accessor,
         "policies": entry.policies,
@@ -186,13 +192,13 @@ def auth_wire(
         "mfa_requirement": None,
         "num_uses": max(entry.num_uses, 0),
     }
-    if more:
-        wire |= {"policies": sorted({*entry.policies, *more}), "identity_policies": more}
-    return wire
+    if extra_policies:
+        auth |= {"policies": sorted({*entry.policies, *extra_policies}), "identity_policies": extra_policies}
+    return auth
 
 
 async def identity_policies(req: CoreRequest, entry: TokenEntry) -> tuple[str, ...]:
-    """The additional policies of a token from its entity and groups, which belong to the token's namespace."""
+    """Return the policies that a token gets from its entity and groups, which belong to the token's namespace."""
     if not entry.entity_id:
         return ()
     tenant = req.tenant if entry.namespace == req.tenant.namespace.token_id else await req.tenant.home(entry)
@@ -203,10 +209,10 @@ async def identity_policies(req: CoreRequest, entry: TokenEntry) -> tuple[str, .
 def token_created(req: CoreRequest, entry: TokenEntry) -> None:
     """Count a new token once the request that creates it is committed."""
     bucket = _NAMES[bisect_left(_LIMITS, entry.creation_ttl or math.inf)]  # Vault's label for a range of TTLs
-    made = req.mount.tokens
-    counter = made.get((entry.type, bucket))
+    counters = req.mount.tokens
+    counter = counters.get((entry.type, bucket))
     if counter is None:
-        counter = made[entry.type, bucket] = req.tenant.metrics.counter(
+        counter = counters[entry.type, bucket] = req.tenant.metrics.counter(
             "token.creation",
             auth_method=req.mount.entry.type,
             cluster=req.tenant.current.cluster["cluster_name"],

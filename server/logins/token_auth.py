@@ -1,5 +1,4 @@
-"""The ``token`` auth method: looks up, renews and revokes tokens. Its base classes create tokens, and have the token
-roles."""
+"""The ``token`` auth method: looks up, renews and revokes tokens. Its base classes create tokens and manage roles."""
 
 from __future__ import annotations
 
@@ -55,7 +54,7 @@ class RenewAccessorParams(AccessorParams):
 
 
 class TokenAuth(TokenCreation):
-    """Token-based credentials. Every other login also returns a token of this method."""
+    """Token-based credentials. All other auth methods also issue tokens that are managed here."""
 
     # Lookup
 
@@ -77,7 +76,7 @@ class TokenAuth(TokenCreation):
 
     @update("lookup-accessor", writes=False)
     async def lookup_accessor(self, req: CoreRequest, p: AccessorParams) -> dict[str, Any]:
-        """Look up a token by its accessor. The response does not contain the token's text."""
+        """Look up a token by its accessor. The response does not contain the token itself."""
         return await self._describe(req, await by_accessor(req, p.accessor), "")
 
     @list_("accessors", sudo=True)
@@ -86,8 +85,9 @@ class TokenAuth(TokenCreation):
         return {"keys": existing(await req.tenant.tokens.accessors(req.root, req.tenant.namespace))}
 
     async def _describe(self, req: CoreRequest, entry: TokenEntry, text: str) -> dict[str, Any]:
+        """Build the lookup response for a token. ``text`` is the client token, or empty if it must not be disclosed."""
         now = self.clock.time()
-        shown: dict[str, Any] = {name: getattr(entry, name) for name in _SHOWN} | {
+        data: dict[str, Any] = {name: getattr(entry, name) for name in _SHOWN} | {
             "creation_time": int(entry.creation_time),
             "expire_time": rfc3339(entry.expire_time) if entry.expire_time else None,
             "id": text,
@@ -97,20 +97,20 @@ class TokenAuth(TokenCreation):
             "ttl": entry.ttl(now),
         }
         if entry.path == ROOT_PATH:
-            del shown["issue_time"], shown["renewable"]  # these belong to a lease, which such tokens do not have
+            del data["issue_time"], data["renewable"]  # these belong to a lease, which such tokens do not have
         if entry.last_renewal:
-            shown |= {"last_renewal": rfc3339(entry.last_renewal), "last_renewal_time": int(entry.last_renewal)}
+            data |= {"last_renewal": rfc3339(entry.last_renewal), "last_renewal_time": int(entry.last_renewal)}
         if entry.period:
-            shown["period"] = entry.period
+            data["period"] = entry.period
         if entry.role:
-            shown["role"] = entry.role
+            data["role"] = entry.role
         if entry.namespace:
-            shown["namespace_path"] = req.tenant.namespaces.of_token(entry).path
+            data["namespace_path"] = req.tenant.namespaces.of_token(entry).path
         if entry.bound_cidrs:
-            shown["bound_cidrs"] = shown_cidrs(entry.bound_cidrs)
-        if more := await identity_policies(req, entry):
-            shown |= {"identity_policies": more, "external_namespace_policies": {}}
-        return shown
+            data["bound_cidrs"] = shown_cidrs(entry.bound_cidrs)
+        if extra_policies := await identity_policies(req, entry):
+            data |= {"identity_policies": extra_policies, "external_namespace_policies": {}}
+        return data
 
     # Renewal
 
@@ -136,6 +136,7 @@ class TokenAuth(TokenCreation):
         return await self._renew(req, await by_accessor(req, p.accessor), "", p.increment)
 
     async def _renew(self, req: CoreRequest, entry: TokenEntry | None, text: str, increment: int) -> Response:
+        """Renew a token within the limits of its role, mount and auth method. Raises InvalidRequest."""
         if entry is None:
             raise InvalidRequest("token not found")
         if entry.type == "batch":
@@ -143,26 +144,26 @@ class TokenAuth(TokenCreation):
         if not entry.renewable:
             raise InvalidRequest("lease is not renewable")
         period, explicit_max = entry.period, entry.explicit_max_ttl
-        home = await req.tenant.home(entry)
+        token_tenant = await req.tenant.home(entry)
         if entry.role:
-            role = await ROLES.get(home.storage(req.root, "auth/token/"), entry.role)
+            role = await ROLES.get(token_tenant.storage(req.root, "auth/token/"), entry.role)
             if role is None:
                 raise InvalidRequest(f'original token role "{entry.role}" could not be found, not renewing')
             period = lesser(period, role.token_period)
             explicit_max = lesser(explicit_max, role.token_explicit_max_ttl)
         now, began = self.clock.time(), perf_counter()
         if not entry.path.startswith("auth/token/"):
-            entry, life = await renewal(req, entry, increment, now)
+            entry, granted = await renewal(req, entry, increment, now)
         else:
-            _, maximum = home.ttls("auth/token/")
-            life = grant(wanted=increment, default=entry.granted, system_max=maximum,
+            _, maximum = token_tenant.ttls("auth/token/")
+            granted = grant(wanted=increment, default=entry.granted, system_max=maximum,
                          explicit_max=explicit_max, period=period, start=entry.creation_time, now=now)  # fmt: skip
-        if life.ttl <= 0:
+        if granted.ttl <= 0:
             raise InvalidRequest("past the max TTL, cannot renew")
-        entry = req.tenant.tokens.extend(req.root, entry, life.ttl, now)
+        entry = req.tenant.tokens.extend(req.root, entry, granted.ttl, now)
         req.tenant.metrics.observe("expire.renew-token", perf_counter() - began)
-        auth = auth_wire(req, entry, text, await identity_policies(req, entry), life.ttl)
-        return Response(auth=auth, warnings=life.warnings)
+        auth = auth_wire(req, entry, text, await identity_policies(req, entry), granted.ttl)
+        return Response(auth=auth, warnings=granted.warnings)
 
     # Revocation
 
@@ -194,7 +195,7 @@ class TokenAuth(TokenCreation):
 
     @update("revoke-orphan")
     async def revoke_orphan(self, req: CoreRequest, p: TokenParams) -> None:
-        """Revoke a token, and turn its children into orphans. Needs sudo."""
+        """Revoke a token, and turn its children into orphans. Requires sudo."""
         if not uses_sudo(req):
             raise PermissionDenied
         if not p.token:
@@ -211,7 +212,10 @@ class TokenAuth(TokenCreation):
 
 
 async def by_accessor(req: CoreRequest, accessor: str) -> TokenEntry:
-    """The valid token with this accessor, if the caller may ask for it. Raises InvalidRequest and PermissionDenied."""
+    """Return the valid token with this accessor, if the caller may access it.
+
+    Raises InvalidRequest or PermissionDenied.
+    """
     if not accessor:
         raise MultipleErrors("missing accessor")
     entry = _reached(req, await req.tenant.tokens.by_accessor(req.root, accessor))
@@ -221,15 +225,19 @@ async def by_accessor(req: CoreRequest, accessor: str) -> TokenEntry:
 
 
 async def _held(req: CoreRequest, text: str, *, live: bool = True) -> TokenEntry | None:
-    """The token with this text, if the caller may ask for it. With ``live``, only if it is valid. Raises
-    PermissionDenied."""
+    """Look up a token by its value, if the caller may access it. With ``live``, return only valid tokens.
+
+    Raises PermissionDenied.
+    """
     tokens = req.tenant.tokens
     return _reached(req, await (tokens.lookup(req.root, text) if live else tokens.by_key(req.root, tokens.hash(text))))
 
 
 def _reached(req: CoreRequest, entry: TokenEntry | None) -> TokenEntry | None:
-    """A token if it belongs to the request's namespace, or to one below. Raises PermissionDenied if the policies do not
-    allow the same there."""
+    """Return ``entry`` if it belongs to the request's namespace or a descendant, otherwise None.
+
+    Raises PermissionDenied if the caller's policies do not allow the same request in the token's namespace.
+    """
     if entry is None or not req.tenant.holds(entry):
         return None
     namespace = req.tenant.namespaces.of_token(entry).path
@@ -239,8 +247,10 @@ def _reached(req: CoreRequest, entry: TokenEntry | None) -> TokenEntry | None:
 
 
 async def _revoke(req: CoreRequest, entry: TokenEntry, *, spare_children: bool = False) -> bool:
-    """Revoke a token. If not all of its children fit in the request's transaction, the response waits for the
-    others."""
+    """Revoke a token, and return whether it existed.
+
+    If its descendants do not all fit in the request's transaction, the response waits for the rest to be revoked.
+    """
     tokens = req.tenant.tokens
     req.after_commit.append(partial(tokens.trees.ended, entry.key))
     return await tokens.trees.revoke(req.root, entry.key, spare_children=spare_children)

@@ -71,7 +71,7 @@ class TokenCreation(TokenRoles):
         return await self._create(req, p, role, orphan=role.orphan)
 
     async def _create(self, req: CoreRequest, p: CreateParams, role: Role | None, *, orphan: bool) -> Response:
-        """Create a token. ``orphan``: whether the route or the role says that it has no parent."""
+        """Create a token. ``orphan`` is true if the route or the role requires a token without a parent."""
         parent, now = req.caller, self.clock.time()
         namespace = req.tenant.namespace
         if parent.type == "batch":
@@ -83,12 +83,12 @@ class TokenCreation(TokenRoles):
             raise InvalidRequest("number of uses cannot be negative")
         if p.id:
             _check_id(p.id, sudo, in_root_namespace=not namespace.token_id)
-        giver = parent if parent.namespace == namespace.token_id else _from_above(parent, p, sudo)
+        effective_parent = parent if parent.namespace == namespace.token_id else _from_above(parent, p, sudo)
         if p.no_parent and role is None:  # roles define whether their tokens are orphans
             if not sudo():
                 raise InvalidRequest("root or sudo privileges required to create orphan token")
             orphan = True
-        entity_id = "" if orphan else giver.entity_id
+        entity_id = "" if orphan else effective_parent.entity_id
         creator = None if orphan or p.entity_alias else _creator(parent, namespace)
         if p.entity_alias:
             entity_id = await _entity_of(req, p.entity_alias, role)
@@ -97,7 +97,7 @@ class TokenCreation(TokenRoles):
         kind = token_type(role.token_type if role else None, p.type)
         requested = _requested_limits(p, kind, sudo)
         limits, warnings = (requested, list[str]()) if role is None else _with_role(requested, role)
-        policies = _policies(p, role, giver, sudo)
+        policies = _policies(p, role, effective_parent, sudo)
         if kind == "batch":
             if "root" in policies:
                 raise InvalidRequest("batch tokens cannot be root tokens")
@@ -105,23 +105,23 @@ class TokenCreation(TokenRoles):
             if requested.period:
                 warnings.append("Batch tokens cannot be renewed: the period is the whole lifetime of the token")
             limits = limits._replace(ttl=lesser(limits.ttl, limits.period), period=0)
-        life = _lifetime(req, limits, policies, now)
-        # a role can name other addresses, but only an orphan loses those of its creator
+        granted = _lifetime(req, limits, policies, now)
+        # A role can set other CIDRs. Otherwise, only an orphan does not inherit those of its creator.
         cidrs = (role.token_bound_cidrs if role else ()) or (() if orphan else parent.bound_cidrs)
         entry = TokenEntry(
             namespace=namespace.token_id,
             path=req.incoming.path + (f"/{role.path_suffix}" if role and role.path_suffix else ""),
             policies=policies,
             creation_time=now,
-            creation_ttl=life.ttl,
+            creation_ttl=granted.ttl,
             type=kind,
             parent="" if orphan else parent.key,
             display_name=re.sub(r"[^a-zA-Z0-9-]", "-", f"token-{p.display_name[:255]}").removesuffix("-"),
             meta=p.meta,
             num_uses=limits.num_uses,
             explicit_max_ttl=limits.explicit_max,
-            period=limits.period if requested.period else 0,  # that of a role is read at each renewal
-            renewable=bool(life.ttl) and p.renewable and (role is None or role.renewable),
+            period=limits.period if requested.period else 0,  # a role's period is read at each renewal
+            renewable=bool(granted.ttl) and p.renewable and (role is None or role.renewable),
             bound_cidrs=cidrs,
             role=role.name if role else "",
             entity_id=entity_id,
@@ -131,7 +131,7 @@ class TokenCreation(TokenRoles):
             await admit_lease(req)
         entry, text = await req.tenant.tokens.create(req.root, entry, p.id)
         token_created(req, entry)
-        warnings += life.warnings
+        warnings += granted.warnings
         for name in policies:
             if await req.tenant.policies.get(req.root, name) is None:
                 warnings.append(f'Policy "{name}" does not exist')
@@ -148,7 +148,7 @@ class Limits(NamedTuple):
 
 
 def _requested_limits(p: CreateParams, kind: str, sudo: Sudo) -> Limits:
-    """The limits in the request. Raises InvalidRequest."""
+    """Parse and validate the limits in the request. Raises InvalidRequest."""
     period, explicit_max, ttl = (_seconds(p, name) for name in ("period", "explicit_max_ttl", "ttl"))
     ttl = ttl or _seconds(p, "lease")
     if period and not sudo():
@@ -159,7 +159,7 @@ def _requested_limits(p: CreateParams, kind: str, sudo: Sudo) -> Limits:
 
 
 def _with_role(requested: Limits, role: Role) -> tuple[Limits, list[str]]:
-    """The lesser ones of the limits in the request and of the role, and warnings about those that both have."""
+    """Return the stricter of the requested and the role's limits, with warnings for those that both set."""
     explicit_max = lesser(requested.explicit_max, role.token_explicit_max_ttl)
     period = lesser(requested.period, role.token_period)
     warnings = [
@@ -174,7 +174,7 @@ def _with_role(requested: Limits, role: Role) -> tuple[Limits, list[str]]:
 
 
 def _lifetime(req: CoreRequest, limits: Limits, policies: Sequence[str], now: float) -> Lifetime:
-    """The lifetime of a new token. Only root tokens can be created without an end."""
+    """Calculate the TTL of a new token. Only root tokens can be created without an expiry."""
     if "root" in policies and not (limits.ttl or limits.period or limits.explicit_max):
         if req.caller.expire_time:
             raise InvalidRequest("expiring root tokens cannot create non-expiring root tokens")
@@ -192,22 +192,27 @@ def _lifetime(req: CoreRequest, limits: Limits, policies: Sequence[str], now: fl
 
 
 def _from_above(parent: TokenEntry, p: CreateParams, sudo: Sudo) -> TokenEntry:
-    """What a token of a parent namespace can give to a token in this one. Raises InvalidRequest."""
+    """Return a parent namespace's token, reduced to what a child token in this namespace can inherit.
+
+    Raises InvalidRequest without sudo, or if the root policy is requested.
+    """
     if not sudo():
         raise InvalidRequest("root or sudo privileges required to directly generate a token in a child namespace")
     if "root" in normalise(p.policies, default=False):
         raise InvalidRequest("root tokens may not be created from a parent namespace")
-    return parent._replace(policies=("default",), entity_id="")  # others have a different meaning in this namespace
+    # other policy names mean something else in this namespace
+    return parent._replace(policies=("default",), entity_id="")
 
 
 def _creator(parent: TokenEntry, namespace: Namespace) -> tuple[str, str] | None:
-    """``TokenEntry.creator`` of a token in ``namespace`` that is not an orphan."""
+    """Return ``TokenEntry.creator`` for a non-orphan token created in ``namespace``."""
     if parent.entity_id and parent.namespace != namespace.token_id:
         return parent.entity_id, parent.namespace
     return parent.creator
 
 
 def _seconds(p: CreateParams, name: str) -> int:
+    """Parse the duration parameter ``name`` as seconds, or 0 if it is unset. Raises InvalidRequest."""
     text = getattr(p, name)
     if not text:
         return 0
@@ -221,6 +226,7 @@ def _seconds(p: CreateParams, name: str) -> int:
 
 
 def _check_id(text: str, sudo: Sudo, *, in_root_namespace: bool) -> None:
+    """Raise InvalidRequest unless the caller may create a token with this custom ID."""
     if not sudo():
         raise InvalidRequest("root or sudo privileges required to specify token id")
     for prefix in (SERVICE_PREFIX, BATCH_PREFIX, "s.", "b.", "r."):
@@ -235,7 +241,7 @@ def _check_id(text: str, sudo: Sudo, *, in_root_namespace: bool) -> None:
 
 
 async def _entity_of(req: CoreRequest, alias: str, role: Role | None) -> str:
-    """Id of the entity with this alias on this mount. Creates the entity if it does not exist."""
+    """Return the ID of the entity with this alias on this mount, creating the entity if necessary."""
     if role is None:
         raise InvalidRequest("'entity_alias' is only allowed in combination with token role")
     if not matches(alias.lower(), (), role.allowed_entity_aliases or ()):
@@ -247,24 +253,25 @@ async def _entity_of(req: CoreRequest, alias: str, role: Role | None) -> str:
 
 
 def _check_batch(**limits: int) -> None:
+    """Raise InvalidRequest if any of these limits, which batch tokens do not support, is set."""
     for name, value in limits.items():
         if value:
             raise InvalidRequest(f'batch tokens cannot have "{name}" set')
 
 
 def _policies(p: CreateParams, role: Role | None, parent: TokenEntry, sudo: Sudo) -> tuple[str, ...]:
-    """The policies of a new token. Raises InvalidRequest if its creator may not assign them."""
+    """Return the policies of a new token. Raises InvalidRequest if its creator may not assign them."""
     default = not p.no_default_policy and not (role and role.token_no_default_policy)
     if role is not None and role.restricts:
         chosen = _role_policies(p, role, parent, default)
         if p.no_default_policy:
             chosen = tuple(name for name in chosen if name != "default")
     else:
-        wanted = p.policies or parent.policies
+        requested = p.policies or parent.policies
         if not default:
-            wanted = tuple(name for name in wanted if name.strip().lower() != "default")
-        added = default and ("default" in parent.policies or (bool(p.policies) and sudo()))
-        chosen = normalise(wanted, default=added)
+            requested = tuple(name for name in requested if name.strip().lower() != "default")
+        add_default = default and ("default" in parent.policies or (bool(p.policies) and sudo()))
+        chosen = normalise(requested, default=add_default)
         if not set(chosen) <= set(parent.policies) and not sudo():
             raise InvalidRequest("child policies must be subset of parent")
     if "root" in chosen and not parent.is_root:
@@ -276,6 +283,7 @@ def _policies(p: CreateParams, role: Role | None, parent: TokenEntry, sudo: Sudo
 
 
 def _role_policies(p: CreateParams, role: Role, parent: TokenEntry, default: bool) -> tuple[str, ...]:
+    """Return a new token's policies under a role's allowed and disallowed lists. Raises InvalidRequest."""
     default = default and not matches("default", role.disallowed_policies, role.disallowed_policies_glob)
     if role.allowed_policies or role.allowed_policies_glob:
         allowed = normalise(role.allowed_policies, default=default)

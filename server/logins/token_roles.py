@@ -58,16 +58,18 @@ class Role(Settings):
     old_names: tuple[str, ...] = ()
 
     def wire(self) -> dict[str, Any]:
-        shown = {"name": self.name, **Settings.wire(self), "period": 0, "explicit_max_ttl": 0}
-        shown["token_bound_cidrs"] = shown_cidrs(self.token_bound_cidrs)
-        shown |= {name: shown[f"token_{name}"] for name in self.old_names}
+        """Return the role in the format of the API, including deprecated field names that were used to set it."""
+        data = {"name": self.name, **Settings.wire(self), "period": 0, "explicit_max_ttl": 0}
+        data["token_bound_cidrs"] = shown_cidrs(self.token_bound_cidrs)
+        data |= {name: data[f"token_{name}"] for name in self.old_names}
         for name in ("bound_cidrs", "token_bound_cidrs", "token_num_uses"):
-            if not shown.get(name):
-                shown.pop(name, None)
-        return shown
+            if not data.get(name):
+                data.pop(name, None)
+        return data
 
     @property
     def restricts(self) -> bool:
+        """Whether the role has lists of allowed or disallowed policies."""
         return bool(
             self.allowed_policies
             or self.allowed_policies_glob
@@ -87,15 +89,15 @@ class Role(Settings):
         except InvalidRequest as error:
             raise error.during("error parsing role fields") from None
         if self.token_type == "batch":
-            for wrong, tokens in (
+            for conflicts, description in (
                 (not self.orphan, "non-orphan tokens"),
                 (self.token_period, "periodic tokens"),
                 (self.renewable, "renewable tokens"),
                 (self.token_explicit_max_ttl, "tokens with an explicit max TTL"),
                 (self.token_num_uses, "tokens with limited uses"),
             ):
-                if wrong:
-                    raise InvalidRequest(f"'token_type' cannot be 'batch' when role is set to generate {tokens}")
+                if conflicts:
+                    raise InvalidRequest(f"'token_type' cannot be 'batch' when role is set to generate {description}")
 
 
 ROLES = Folder("roles/", Role)
@@ -112,12 +114,12 @@ class TokenRoles(Engine):
 
     @read("roles/{role_name}")
     async def read_role(self, req: CoreRequest, p: RoleName) -> dict[str, Any]:
-        """Show a token role."""
+        """Read a token role."""
         return existing(await ROLES.get(req.storage, p.role_name)).wire()
 
     @update("roles/{role_name}", exists="role_exists")
     async def write_role(self, req: CoreRequest, p: RoleParams) -> Response | None:
-        """Create or change a token role. Missing fields keep their values."""
+        """Create or update a token role. Omitted fields keep their values."""
         role = await ROLES.get(req.storage, p.role_name) or Role(p.role_name)
         changes: dict[str, Any] = {
             name: _canonical(name, value) if isinstance(value := getattr(p, name), tuple) else value
@@ -145,11 +147,12 @@ class TokenRoles(Engine):
 
 
 def matches(name: str, names: Sequence[str], globs: Sequence[str]) -> bool:
+    """Return whether ``name`` is one of ``names`` or matches one of ``globs``."""
     return name in names or fits(name, globs)
 
 
 def _canonical(name: str, values: tuple[str, ...]) -> tuple[str, ...]:
-    """The stored form of a list. Names of policies must have the same form as those from `normalise`."""
+    """Return the stored form of the list field ``name``. Policy names must match the output of `normalise`."""
     if name == "token_bound_cidrs":
         return values
     if name == "allowed_policies":

@@ -1,1 +1,1 @@
-"""What the server finds by its path or name: the layout of the store, the mount table, and plugins."""
+"""The storage layout, the mount table and router, and plugin discovery."""

@@ -1,6 +1,6 @@
-"""The plugin catalog: programs made for Vault that administrators have registered.
+"""The plugin catalog: external Vault plugins that administrators have registered.
 
-All versions of a plugin are stored in one record, ``core/plugins/<type>/<name>``. The programs themselves are in the
+All versions of a plugin are stored in one record, ``core/plugins/<type>/<name>``. The binaries are in the
 ``plugin_directory`` of each node.
 """
 
@@ -27,8 +27,10 @@ _FOLDER = "core/plugins/"
 
 @dataclass(frozen=True, slots=True)
 class Registered:
-    """One version of a plugin. ``command`` is a path in the plugin directory. ``environment`` has texts such as
-    ``NAME=value``, which nobody can read again."""
+    """One version of a plugin. ``command`` is a path in the plugin directory.
+
+    ``environment`` holds ``NAME=value`` strings, which the API never returns.
+    """
 
     command: str
     sha256: str
@@ -38,8 +40,10 @@ class Registered:
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A plugin in the catalog. ``versions`` has an empty key for a program without a version. ``pinned``: the version
-    that all mounts use, if it is not None."""
+    """A plugin in the catalog. The empty key in ``versions`` is the unversioned plugin.
+
+    If ``pinned`` is not None, all mounts use that version.
+    """
 
     kind: Kind
     name: str
@@ -47,8 +51,10 @@ class Listed:
     pinned: str | None = None
 
     def choose(self, version: str = "") -> str:
-        """The version for a new mount that asks for this one. Without one, a program without a version is preferred,
-        then the latest version. Raises InvalidRequest."""
+        """Select the version for a new mount that requests ``version``. Raises InvalidRequest.
+
+        Without a requested version, the unversioned plugin is preferred, then the latest version.
+        """
         if self.pinned is not None:
             if version not in ("", self.pinned):
                 raise InvalidRequest(
@@ -62,70 +68,76 @@ class Listed:
         return version
 
     def latest(self) -> str:
-        """The version for those who do not choose: none, if the program is registered without one."""
+        """Return the default version: empty if an unversioned plugin is registered, otherwise the latest."""
         return "" if "" in self.versions else max(self.versions, key=order)
 
     def registration(self, version: str) -> Registered:
-        found = self.versions.get(version)
-        if found is None:
+        registration = self.versions.get(version)
+        if registration is None:
             raise not_found(self.name, version)
-        return found
+        return registration
 
 
 def not_found(name: str, version: str = "") -> InvalidRequest:
-    wanted = f", version={version}" if version else ""
-    return InvalidRequest(f"plugin not found in the catalog: {name[:128]}{wanted}")
+    suffix = f", version={version}" if version else ""
+    return InvalidRequest(f"plugin not found in the catalog: {name[:128]}{suffix}")
 
 
 async def find(view: ReadView, kind: Kind, name: str) -> Listed | None:
-    """The registered plugin with this name. ``view`` is of the whole store."""
+    """Return the catalog entry with this name, or None. ``view`` must cover the whole store."""
     raw = await view.get(_key(kind, name))
     if raw is None:
         return None
     stored: dict[str, Any] = orjson.loads(raw)
-    versions = {version: from_stored(Registered, tuples(each)) for version, each in stored["versions"].items()}
+    versions = {version: from_stored(Registered, tuples(record)) for version, record in stored["versions"].items()}
     return Listed(kind, name, versions, stored["pinned"])
 
 
 async def everything(view: ReadView) -> list[Listed]:
     names = [(kind, unquote(key)) for kind in KINDS for key in await view.list(f"{_FOLDER}{kind}/")]
-    found = [await find(view, kind, name) for kind, name in sorted(names)]
-    return [each for each in found if each is not None]
+    entries = [await find(view, kind, name) for kind, name in sorted(names)]
+    return [entry for entry in entries if entry is not None]
 
 
 async def register(view: View, kind: Kind, name: str, version: str, registration: Registered) -> None:
-    listed = await find(view, kind, name) or Listed(kind, name)
-    _store(view, replace(listed, versions={**listed.versions, version: registration}))
+    plugin = await find(view, kind, name) or Listed(kind, name)
+    _store(view, replace(plugin, versions={**plugin.versions, version: registration}))
 
 
 async def remove(view: View, kind: Kind, name: str, version: str) -> None:
     """Remove a version of a plugin, if it is registered. Raises InvalidRequest if it is pinned."""
-    listed = await find(view, kind, name)
-    if listed is None or version not in listed.versions:
+    plugin = await find(view, kind, name)
+    if plugin is None or version not in plugin.versions:
         return
-    if listed.pinned == version:
+    if plugin.pinned == version:
         raise InvalidRequest("cannot delete a pinned version")
-    _store(view, replace(listed, versions={key: each for key, each in listed.versions.items() if key != version}))
+    _store(
+        view,
+        replace(
+            plugin, versions={key: registration for key, registration in plugin.versions.items() if key != version}
+        ),
+    )
 
 
 async def pin(view: View, kind: Kind, name: str, version: str | None) -> None:
-    """Let all mounts of a plugin use this version from their next start; None: each its own. Raises InvalidRequest."""
-    listed = await find(view, kind, name)
-    if version is not None and (listed is None or version not in listed.versions):
+    """Pin all mounts of a plugin to a version from their next start, or unpin with None. Raises InvalidRequest."""
+    plugin = await find(view, kind, name)
+    if version is not None and (plugin is None or version not in plugin.versions):
         raise InvalidRequest(
             f'plugin not found in the catalog; {kind} plugin "{name[:128]}" version {version} does not exist'
         )
-    if listed is not None:
-        _store(view, replace(listed, pinned=version))
+    if plugin is not None:
+        _store(view, replace(plugin, pinned=version))
 
 
 def _key(kind: Kind, name: str) -> str:
     return f"{_FOLDER}{kind}/{quote(name, safe='')}"
 
 
-def _store(view: View, listed: Listed) -> None:
-    key = _key(listed.kind, listed.name)
-    if listed.versions:
-        view.put(key, to_stored({"versions": listed.versions, "pinned": listed.pinned}))
+def _store(view: View, plugin: Listed) -> None:
+    """Store a catalog entry, or delete it if it has no versions left."""
+    key = _key(plugin.kind, plugin.name)
+    if plugin.versions:
+        view.put(key, to_stored({"versions": plugin.versions, "pinned": plugin.pinned}))
     else:
         view.delete(key)

@@ -1,4 +1,4 @@
-"""What the entries of the store are, in the words of operators. Their keys tell it: see ``layout.py``."""
+"""Classifies storage entries by their keys, for reports to operators. See ``layout.py`` for the keys."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ _KEY: Final = re.compile(f"(?:({'|'.join(_IN_CORE)})|namespaces/[^/]+/({'|'.join
 
 
 def kind_of(key: str) -> str:
-    """What the entry with this key is, such as ``policies``."""
-    found = _KEY.match(key)
-    return _KINDS[found[1] or found[2]] if found else _OTHER
+    """Return the category of the storage entry with this key, such as ``policies``."""
+    match = _KEY.match(key)
+    return _KINDS[match[1] or match[2]] if match else _OTHER
 
 
 def ordered(counts: Mapping[str, int]) -> Iterable[tuple[str, int]]:
-    """The kinds with their numbers, always in the same order."""
+    """Return the nonzero counts by category, in a fixed order."""
     return [(kind, counts[kind]) for kind in (*_KINDS.values(), _OTHER) if counts.get(kind)]

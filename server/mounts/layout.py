@@ -49,8 +49,10 @@ NO_NAMESPACES = "core/no-namespaces"
 
 @dataclass(frozen=True, slots=True)
 class Namespace(StoredRecord):
-    """``id`` is used in storage keys. ``path`` ends in a slash, and is empty for the root namespace. ``unlock_key`` is
-    the hash of the key that unlocks a locked namespace. A ``tainted`` one is being deleted."""
+    """A namespace record. ``id`` is used in storage keys. ``path`` ends in a slash, and is empty for the root.
+
+    ``unlock_key`` is the hash of the key that unlocks a locked namespace. A ``tainted`` namespace is being deleted.
+    """
 
     id: str = ROOT_NAMESPACE_ID
     path: str = ""
@@ -82,39 +84,39 @@ class Namespace(StoredRecord):
         return self.path.removeprefix(self.parent)
 
     def holds(self, other: Namespace) -> bool:
-        """Whether ``other`` is this namespace or below it."""
+        """Return whether ``other`` is this namespace or one of its descendants."""
         return other.path.startswith(self.path)
 
 
 ROOT = Namespace()
 
 
-async def stored_namespaces(view: ReadView, known: Collection[str] = ()) -> list[Namespace]:
-    """All namespaces below the root, except those with these ids."""
-    found = [await view.get(NAMESPACES + id_) for id_ in await view.list(NAMESPACES) if id_ not in known]
-    return [Namespace.load(raw) for raw in found if raw is not None]
+async def stored_namespaces(view: ReadView, exclude: Collection[str] = ()) -> list[Namespace]:
+    """Load all namespaces other than the root, except those whose IDs are in ``exclude``."""
+    records = [await view.get(NAMESPACES + id_) for id_ in await view.list(NAMESPACES) if id_ not in exclude]
+    return [Namespace.load(raw) for raw in records if raw is not None]
 
 
 def hash_unlock_key(key: str) -> str:
-    """``Namespace.unlock_key`` for a key. One round is enough, since the key has 142 random bits."""
+    """Hash a key for ``Namespace.unlock_key``. One round is enough, since the key has 142 random bits."""
     return hashlib.sha256(key.encode("utf-8", "surrogatepass")).hexdigest()
 
 
 def prefix_of(token_key: str) -> str:
-    """The storage prefix of the namespace to which a token belongs, given the token's key."""
+    """Return the storage prefix of a token's namespace, given the token's key."""
     return f"namespaces/{token_key.partition('.')[2] or ROOT_NAMESPACE_ID}/"
 
 
 def visits(token_key: str) -> str:
-    """The folder with the ids of other namespaces in which a token has a cubbyhole."""
+    """Return the storage prefix that lists the IDs of other namespaces in which a token has a cubbyhole."""
     return f"{prefix_of(token_key)}sys/token/visited/{token_key}/"
 
 
 def cubbyholes(namespace: Namespace) -> str:
-    """The folder of all cubbyholes in a namespace. Each has a subfolder, named by the token's key."""
+    """Return the storage prefix of all cubbyholes in a namespace. Each is stored under its token's key."""
     return f"{namespace.prefix}sys/cubbyhole/"
 
 
 def cubbyhole(token_key: str) -> str:
-    """The cubbyhole of a token in its own namespace."""
+    """Return the storage prefix of a token's cubbyhole in its own namespace."""
     return f"{prefix_of(token_key)}sys/cubbyhole/{token_key}/"

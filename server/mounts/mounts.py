@@ -32,8 +32,10 @@ _LOCKOUT_UNSET = {
 
 
 def _ttl(raw: Any) -> int | None:
-    """Seconds; 0, -1 or ``system`` means the server's default. None if the text is empty: clients send that for a
-    setting that they do not change."""
+    """Parse a mount TTL as seconds. 0, -1 and ``system`` mean the server's default.
+
+    Returns None for an empty string, which clients send for a setting that they do not change.
+    """
     if isinstance(raw, str) and not raw.strip():
         return None
     if raw == "system":
@@ -76,7 +78,7 @@ class MountConfig:
     trim_request_trailing_slashes: Annotated[
         bool | None, Field("Ignore slashes at the end of paths, except in lists.", BOOL)
     ] = later_field(None, ignorable=True)
-    # The engines here do without these, but clients read what they have written.
+    # Caveau's engines ignore these settings, but clients expect to read back what they wrote.
     allowed_managed_keys: Annotated[_Names, Field("For Vault Enterprise: keys that the engine may use.", _LIST)] = (
         later_field(None, ignorable=True)
     )
@@ -88,13 +90,13 @@ class MountConfig:
     ] = later_field(None, ignorable=True)
 
     def wire(self) -> dict[str, Any]:
-        """The settings in the format of ``sys/mounts``, without unset ones."""
-        shown = {f.name: value for f in fields(self) if (value := getattr(self, f.name)) is not None}
-        if lockout := shown.get("user_lockout_config"):
-            shown["user_lockout_config"] = {
+        """Return the settings in the format of ``sys/mounts``, omitting unset ones."""
+        data = {f.name: value for f in fields(self) if (value := getattr(self, f.name)) is not None}
+        if lockout := data.get("user_lockout_config"):
+            data["user_lockout_config"] = {
                 f"user_{name}": lockout.get(name, unset) for name, unset in _LOCKOUT_UNSET.items()
             }
-        return shown
+        return data
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,20 +117,23 @@ class MountEntry:
     plugin_version: str = ""
     tainted: bool = False
     registered: bool = later_field(False, ignorable=True)
-    """Whether the type is the name of a program in the plugin catalog, even if Caveau has an engine of this type."""
+    """Whether the type names an external plugin in the catalog, even if Caveau has a built-in engine of this type."""
     old_type: str = later_field("", ignorable=True)
     """An old name of the type, if the mount was enabled with it: generic for kv."""
 
     @classmethod
     def new(cls, path: str, type_: str, table: str = "mounts", **rest: Any) -> MountEntry:
+        """Create an entry with a random accessor."""
         kind = rest.get("old_type") or type_.removeprefix("ns_")
         kind = f"auth_{kind}" if table == "auth" else kind
         return cls(path=path, type=type_, table=table, accessor=f"{kind}_{secrets.token_hex(4)}", **rest)
 
     @property
     def shown_type(self) -> str:
-        """The type as clients have written it. Terraform would replace the mount, and delete its data, if it found
-        another one."""
+        """The type as the client specified it.
+
+        If Terraform read a different one, it would replace the mount and delete its data.
+        """
         return self.old_type or self.type
 
     @property
@@ -139,9 +144,9 @@ class MountEntry:
     @property
     def storage_prefix(self) -> str:
         """The prefix of its data within its namespace."""
-        own = {"system": "sys/", "identity": "identity/", "cubbyhole": "sys/cubbyhole/"}
+        singleton_prefixes = {"system": "sys/", "identity": "identity/", "cubbyhole": "sys/cubbyhole/"}
         folder = "auth" if self.table == "auth" else "logical"
-        return own.get(self.type.removeprefix("ns_")) or f"{folder}/{self.uuid}/"
+        return singleton_prefixes.get(self.type.removeprefix("ns_")) or f"{folder}/{self.uuid}/"
 
     @property
     def key(self) -> str:
@@ -150,11 +155,13 @@ class MountEntry:
 
     @property
     def tag(self) -> str:
-        """The group of its operations in API descriptions."""
+        """The OpenAPI tag of the mount's operations."""
         return "system" if self.point == "sys/" else "auth" if self.table == "auth" else "secrets"
 
     def dump(self) -> bytes:
-        """Types of programs have a mark, so that older servers do not take an engine of their own for them."""
+        """Serialize the entry. Catalog plugin types get a marker, so that older servers do not load a built-in
+        engine.
+        """
         return to_stored(replace(self, type=_REGISTERED + self.type, registered=False) if self.registered else self)
 
     @classmethod
@@ -166,16 +173,17 @@ class MountEntry:
         return from_stored(cls, {**values, "config": from_stored(MountConfig, tuples(values["config"]))})
 
     def tuned(self, **changes: Any) -> MountEntry:
+        """Return a copy with ``changes`` applied to its configuration."""
         return replace(self, config=replace(self.config, **changes))
 
 
 async def stored_mounts(view: ReadView, prefix: str) -> list[MountEntry]:
-    """The mount table of a namespace. ``prefix``: that of its keys."""
+    """Load the mount table of the namespace with the storage ``prefix``."""
     entries: list[MountEntry] = []
     for table in ("mounts", "auth"):
         folder = f"{prefix}core/{table}/"
-        found = [await view.get(folder + name) for name in await view.list(folder)]
-        entries += [MountEntry.load(raw) for raw in found if raw is not None]
+        records = [await view.get(folder + name) for name in await view.list(folder)]
+        entries += [MountEntry.load(raw) for raw in records if raw is not None]
     return entries
 
 
@@ -188,22 +196,22 @@ class Mount:
     prefix: str  # of the storage keys, including the namespace
     point: str = ""
     version: str = ""  # the version of the running plugin
-    sha256: str = ""  # of its program, if it is registered
+    sha256: str = ""  # of the plugin binary, for catalog plugins
     timings: dict[str, Timing] = field(default_factory=dict)  # duration of its requests, by operation
-    # counters for its new tokens, by type and class of lifetime
+    # token creation counters, by token type and TTL bucket
     tokens: dict[tuple[str, str], Counter] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.point = self.entry.point
 
     async def ask(self, view: View, operation: str, path: str, data: Mapping[str, Any] = NOTHING) -> Response:
-        """Send the engine a request of the server itself, which needs no token. ``view``: of the whole store."""
+        """Send an internal request to the engine, without authentication. ``view`` must cover the whole store."""
         storage = PrefixView(view, self.prefix)
-        answer = await self.engine.handle(Request(operation, path, storage, data, mount_point=self.point))
-        return answer if isinstance(answer, Response) else Response(data=answer)
+        result = await self.engine.handle(Request(operation, path, storage, data, mount_point=self.point))
+        return result if isinstance(result, Response) else Response(data=result)
 
     def changed(self, entry: MountEntry) -> Mount:
-        """The mount with another entry, and the same engine."""
+        """Return a copy of the mount with another entry and the same engine."""
         return Mount(entry, self.engine, self.prefix, version=self.version, sha256=self.sha256)
 
 
@@ -213,17 +221,17 @@ class Router:
     def __init__(self) -> None:
         self._mounts: dict[str, Mount] = {}
         self._former: dict[str, Mount] = {}
-        self._longest = 0  # length of the longest mount point so far; trying all prefixes of a long path takes long
+        self._longest = 0  # length of the longest mount point so far; bounds the prefixes tried for a long path
 
     def __iter__(self) -> Iterator[Mount]:
         return iter([self._mounts[point] for point in sorted(self._mounts)])
 
     def get(self, point: str) -> Mount | None:
-        """The mount at exactly this point, which ends in ``/``."""
+        """Return the mount at exactly this point, which ends in ``/``, or None."""
         return self._mounts.get(point)
 
     def __getitem__(self, point: str) -> Mount:
-        """Like ``get``, for a point at which there certainly is a mount."""
+        """Return the mount at exactly this point. Raises KeyError if there is none."""
         return self._mounts[point]
 
     def add(self, mount: Mount) -> None:
@@ -234,36 +242,38 @@ class Router:
         self._mounts.pop(point, None)
 
     def leave(self, point: str, mount: Mount) -> None:
-        """Remove the mount at ``point``. From now on, ``mount`` is responsible for its leases."""
+        """Remove the mount at ``point``, and make ``mount`` responsible for the leases under that path."""
         self.remove(point)
         self._former[point] = mount
 
     def former(self) -> Iterator[Mount]:
-        """The mounts that are responsible for the leases of others, and perhaps not mounted any more."""
+        """Iterate over the mounts that handle leases of former mount points. They may no longer be mounted."""
         return iter(self._former.values())
 
     def forget(self, point: str) -> None:
-        """Called when there are no more leases with the path of a removed mount."""
+        """Drop a former mount point, once no leases with its path remain."""
         self._former.pop(point, None)
 
     def current(self, mount: Mount) -> Mount:
-        """The mount with the same entry, which may have moved since a request was routed to ``mount``."""
-        found = self._mounts.get(mount.point)
-        if found is not None and found.entry.uuid == mount.entry.uuid:
-            return found
-        return next((each for each in self._mounts.values() if each.entry.uuid == mount.entry.uuid), mount)
+        """Return the current mount with the same UUID, which may have moved since a request was routed to ``mount``."""
+        routed = self._mounts.get(mount.point)
+        if routed is not None and routed.entry.uuid == mount.entry.uuid:
+            return routed
+        return next(
+            (candidate for candidate in self._mounts.values() if candidate.entry.uuid == mount.entry.uuid), mount
+        )
 
     def owner(self, lease_id: str) -> tuple[Mount, str] | None:
-        """Like ``match``, for a lease, whose mount may have been moved or disabled since."""
-        found = self.match(lease_id)
-        if found is None:
+        """Return the mount of a lease and the rest of its ID, even if the mount has since been moved or disabled."""
+        match = self.match(lease_id)
+        if match is None:
             for point, mount in self._former.items():
                 if lease_id.startswith(point):
                     return self.current(mount), lease_id[len(point) :]
-        return found
+        return match
 
     def match(self, path: str) -> tuple[Mount, str] | None:
-        """The mount for ``path`` and the rest of the path; None if there is none."""
+        """Return the mount for ``path`` and the rest of the path, or None if there is none."""
         mounts = self._mounts
         end = path.find("/")
         while end >= 0:
@@ -276,25 +286,26 @@ class Router:
 
 
 class InProgress:
-    """Counts the requests in progress by what they use, such as the uuid of their mount."""
+    """Counts in-flight requests by the resource that they use, such as the UUID of their mount."""
 
     def __init__(self) -> None:
         self._numbers: dict[str, int] = {}
         self._ends: dict[str, asyncio.Event] = {}
 
-    def begin(self, used: str) -> None:
-        self._numbers[used] = self._numbers.get(used, 0) + 1
+    def begin(self, resource: str) -> None:
+        self._numbers[resource] = self._numbers.get(resource, 0) + 1
 
-    def end(self, used: str) -> None:
-        self._numbers[used] -= 1
-        if not self._numbers[used]:
-            del self._numbers[used]
-            if (event := self._ends.pop(used, None)) is not None:
+    def end(self, resource: str) -> None:
+        self._numbers[resource] -= 1
+        if not self._numbers[resource]:
+            del self._numbers[resource]
+            if (event := self._ends.pop(resource, None)) is not None:
                 event.set()
 
-    async def ended(self, used: str) -> None:
-        while used in self._numbers:
-            await self._ends.setdefault(used, asyncio.Event()).wait()
+    async def ended(self, resource: str) -> None:
+        """Wait until no request uses ``resource``."""
+        while resource in self._numbers:
+            await self._ends.setdefault(resource, asyncio.Event()).wait()
 
 
 def clean_path(raw: str) -> str:

@@ -1,4 +1,4 @@
-"""An entry in the mount table of a Vault or OpenBao server, and the same mount here."""
+"""Converts an entry in the mount table of a Vault or OpenBao server to a Caveau mount entry."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _TOKEN_TYPES = ("", "service", "batch", "default-service", "default-batch")
 
 
 class OldEntry(OldMount):
-    """An old mount, and the same one here."""
+    """A mount table entry of the server that is being migrated."""
 
     @property
     def point(self) -> str:
@@ -25,7 +25,7 @@ class OldEntry(OldMount):
 
     @property
     def is_registered(self) -> bool:
-        """Whether the engine is a program from the plugin catalog."""
+        """Whether the engine is an external plugin from the catalog."""
         return bool(self.entry.get("running_sha256"))
 
     @property
@@ -34,7 +34,9 @@ class OldEntry(OldMount):
         return sorted(name for name, value in (self.entry.get("config") or {}).items() if value and name not in _KNOWN)
 
     def renewed(self) -> MountEntry:
-        """The same mount here. Its accessor and path stay, because policies, aliases and leases refer to them."""
+        """Convert this to a Caveau entry. It keeps its accessor and path, because policies, aliases and leases use
+        them.
+        """
         return MountEntry(
             path=self.path,
             type=self.type,
@@ -52,18 +54,18 @@ class OldEntry(OldMount):
         )
 
 
-def _config(given: Mapping[str, Any]) -> MountConfig:
-    lockout = given.get("user_lockout_config") or {}
-    lists: dict[str, Any] = {name: tuple(given[name]) for name in _LISTS if given.get(name)}
+def _config(old_config: Mapping[str, Any]) -> MountConfig:
+    lockout = old_config.get("user_lockout_config") or {}
+    lists: dict[str, Any] = {name: tuple(old_config[name]) for name in _LISTS if old_config.get(name)}
     return MountConfig(
-        default_lease_ttl=seconds(given.get("default_lease_ttl")),
-        max_lease_ttl=seconds(given.get("max_lease_ttl")),
-        force_no_cache=bool(given.get("force_no_cache")),
-        listing_visibility=given.get("listing_visibility") or None,
-        trim_request_trailing_slashes=given.get("trim_request_trailing_slashes"),
-        identity_token_key=given.get("identity_token_key") or None,
+        default_lease_ttl=seconds(old_config.get("default_lease_ttl")),
+        max_lease_ttl=seconds(old_config.get("max_lease_ttl")),
+        force_no_cache=bool(old_config.get("force_no_cache")),
+        listing_visibility=old_config.get("listing_visibility") or None,
+        trim_request_trailing_slashes=old_config.get("trim_request_trailing_slashes"),
+        identity_token_key=old_config.get("identity_token_key") or None,
         **lists,
-        token_type=_TOKEN_TYPES[int(given.get("token_type") or 0) % len(_TOKEN_TYPES)] or None,
+        token_type=_TOKEN_TYPES[int(old_config.get("token_type") or 0) % len(_TOKEN_TYPES)] or None,
         user_lockout_config={
             "lockout_threshold": int(lockout.get("lockout_threshold") or 0),
             "lockout_duration": seconds(lockout.get("lockout_duration")),

@@ -1,4 +1,4 @@
-"""What the operations of each engine are called in the OpenAPI document, and what they answer."""
+"""The OpenAPI operation names and responses of each engine."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _SAME = {"auth/oidc": "auth/jwt", "mounts/openldap": "mounts/ldap", "mounts/gene
 
 
 def operation_names(entry: MountEntry) -> Names:
-    """The names for a mount. Those of an engine that Vault does not have begin with its type."""
+    """Return the OpenAPI operation names of a mount. For an engine that Vault lacks, they start with its type."""
     kind = entry.type.removeprefix("ns_")
     if kind == "kv":
         kind = f"kv-v{(entry.options or {}).get('version') or 1}"
@@ -23,14 +23,15 @@ def operation_names(entry: MountEntry) -> Names:
 
 @cache
 def _known() -> dict[str, Names]:
-    answers = {kind: lines for kind, _, lines in _sections("operation_answers.txt")}
+    """Load the operation names of Vault's engines from the bundled files, by table and mount type."""
+    responses = {kind: lines for kind, _, lines in _sections("operation_answers.txt")}
     return {
-        kind: Names.parse(prefix, lines, answers.get(kind, ""))
+        kind: Names.parse(prefix, lines, responses.get(kind, ""))
         for kind, prefix, lines in _sections("operation_names.txt")
     }
 
 
 def _sections(file: str) -> list[tuple[str, str, str]]:
-    """The sections of a file: the type of mount, the rest of the heading, and the lines."""
+    """Parse a bundled file into sections: the mount type, the rest of the heading, and the body."""
     text = files(__package__).joinpath(file).read_text()
     return re.findall(r"^\[(.+)\] ?(.*)\n((?:[^[].*\n)*)", text, re.MULTILINE)

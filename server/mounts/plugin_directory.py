@@ -1,4 +1,4 @@
-"""The ``plugin_directory`` of a node, with the programs that may be started as plugins."""
+"""The ``plugin_directory`` of a node, which contains the binaries that may be started as plugins."""
 
 from __future__ import annotations
 
@@ -16,53 +16,64 @@ _CHANGEABLE = stat.S_IWGRP | stat.S_IWOTH
 
 @dataclass(frozen=True, slots=True)
 class PluginDirectory:
-    """``path`` is empty if no directory is configured. With ``checks``, the directory and its programs belong to
-    ``owner`` and have the mode ``permissions``; if that is 0, only their owner may change them."""
+    """The plugin directory. ``path`` is empty if none is configured.
+
+    With ``checks``, the directory and its binaries must belong to ``owner`` and have the mode ``permissions``. If that
+    is 0, they must be writable only by their owner.
+    """
 
     path: str = ""
     checks: bool = False
     owner: int = 0
     permissions: int = 0
 
-    def program(self, listed: Listed, version: str) -> PluginSpec:
-        """The program of a registered plugin. Raises InvalidRequest if it is missing, or may not be started."""
-        found = listed.registration(version)
-        path = str(self.find(found.command))
-        return PluginSpec(listed.name, listed.kind, path, found.sha256, found.args, found.environment, version)
+    def program(self, plugin: Listed, version: str) -> PluginSpec:
+        """Return the launch specification of a registered plugin. Raises InvalidRequest if it is missing or not
+        allowed.
+        """
+        registration = plugin.registration(version)
+        path = str(self.find(registration.command))
+        return PluginSpec(
+            plugin.name, plugin.kind, path, registration.sha256, registration.args, registration.environment, version
+        )
 
     def find(self, command: str) -> Path:
-        """The file of a command. It must be in the directory itself, wherever links lead. Raises InvalidRequest."""
+        """Resolve a command to its file, which must be directly in the directory after following symlinks.
+
+        Raises InvalidRequest otherwise.
+        """
         if ".." in command:
             raise InvalidRequest("path cannot contain parent references")
-        folder = self.folder()
+        directory = self.folder()
         try:
-            file = (folder / command.lstrip("/")).resolve(strict=True)
-            if file.parent != folder:
+            file = (directory / command.lstrip("/")).resolve(strict=True)
+            if file.parent != directory:
                 raise InvalidRequest(
-                    f"cannot execute files outside of configured plugin directory {folder}: {command[:128]!r} is {file}"
+                    f"cannot execute files outside of configured plugin directory {directory}: {command[:128]!r} is "
+                    f"{file}"
                 )
             if not file.is_file():
                 raise InvalidRequest(f"{file} is not a file")
             self._check(file)
-        except (OSError, RuntimeError, ValueError) as error:  # RuntimeError: links in a circle
+        except (OSError, RuntimeError, ValueError) as error:  # RuntimeError: symlink loop
             reason = getattr(error, "strerror", None) or error
             raise InvalidRequest(f"error while validating the command path: {command[:128]!r}: {reason}") from None
         return file
 
     def folder(self) -> Path:
-        """The directory itself. Raises InvalidRequest if there is none, or others may change it."""
+        """Resolve the directory. Raises InvalidRequest if it is not configured, missing or insecure."""
         if not self.path:
             raise InvalidRequest("plugin directory is not configured: set plugin_directory in the configuration")
         try:
-            folder = Path(self.path).resolve(strict=True)
-            self._check(folder)
+            directory = Path(self.path).resolve(strict=True)
+            self._check(directory)
         except (OSError, RuntimeError, ValueError) as error:
             reason = getattr(error, "strerror", None) or error
             raise InvalidRequest(f"plugin_directory: {self.path}: {reason}") from None
-        return folder
+        return directory
 
     def _check(self, path: Path) -> None:
-        """Raises InvalidRequest if others than the owner could replace a program. Raises OSError."""
+        """Raise InvalidRequest if anyone but the owner could replace a binary. May also raise OSError."""
         if not self.checks:
             return
         info = path.stat()

@@ -15,25 +15,28 @@ _LONGEST = 128
 
 
 def normalized(version: str) -> str:
-    """The version as it is stored and shown: ``1.2`` becomes ``v1.2.0``. An empty one stays. Raises InvalidRequest."""
+    """Normalize a version: ``1.2`` becomes ``v1.2.0``, and an empty one stays empty. Raises InvalidRequest."""
     if not version:
         return ""
-    found = _VERSION.fullmatch(version) if len(version) <= _LONGEST else None
-    if found is None:
+    match = _VERSION.fullmatch(version) if len(version) <= _LONGEST else None
+    if match is None:
         raise InvalidRequest(
             f'version "{version[:_LONGEST]}" is not a valid semantic version: malformed version: {version[:_LONGEST]}'
         )
-    numbers = [*map(int, found[1].split(".")), 0, 0]
+    numbers = [*map(int, match[1].split(".")), 0, 0]
     count = max(3, len(numbers) - 2)
-    before, build = f"-{found[2]}" if found[2] else "", f"+{found[3]}" if found[3] else ""
-    return f"v{'.'.join(map(str, numbers[:count]))}{before}{build}"
+    prerelease, build = f"-{match[2]}" if match[2] else "", f"+{match[3]}" if match[3] else ""
+    return f"v{'.'.join(map(str, numbers[:count]))}{prerelease}{build}"
 
 
 def order(version: str) -> Order:
-    """The key by which normalized versions are sorted. No version comes first."""
-    found = _VERSION.fullmatch(version)
-    if found is None:
+    """Return the sort key of a normalized version. The empty version sorts first."""
+    match = _VERSION.fullmatch(version)
+    if match is None:
         return (), False, ()
-    words = (found[2] or "").split(".")
-    keys = tuple((not word.isdigit(), int(word) if word.isdigit() else 0, word) for word in words)
-    return tuple(map(int, found[1].split("."))), not found[2], keys
+    identifiers = (match[2] or "").split(".")
+    keys = tuple(
+        (not identifier.isdigit(), int(identifier) if identifier.isdigit() else 0, identifier)
+        for identifier in identifiers
+    )
+    return tuple(map(int, match[1].split("."))), not match[2], keys

@@ -19,14 +19,14 @@ GROUPS = {"secret": "caveau.engines", "auth": "caveau.auth", "storage": "caveau.
 
 @lru_cache(maxsize=len(GROUPS))
 def installed(kind: str) -> dict[str, EntryPoint]:
-    """The installed entry points of one kind (secret, auth, storage, seal, audit or database), by name."""
-    found = {point.name: point for point in entry_points(group=GROUPS[kind])}
-    return found | {name: point for (group, name), point in _own().items() if group == GROUPS[kind]}
+    """Return the installed entry points of one kind (secret, auth, storage, seal, audit or database), by name."""
+    points = {point.name: point for point in entry_points(group=GROUPS[kind])}
+    return points | {name: point for (group, name), point in _own().items() if group == GROUPS[kind]}
 
 
 @lru_cache(maxsize=1)
 def _own() -> dict[tuple[str, str], EntryPoint]:
-    """Caveau's own entry points, by group and name, found without searching all installed distributions."""
+    """Return Caveau's own entry points by group and name, without searching all installed distributions."""
     try:
         return {(point.group, point.name): point for point in distribution(_DISTRIBUTION).entry_points}
     except PackageNotFoundError:
@@ -34,12 +34,12 @@ def _own() -> dict[tuple[str, str], EntryPoint]:
 
 
 def find(kind: str, name: str) -> EntryPoint | None:
-    """The entry point for a name, if it is installed. Those of Caveau itself cannot be replaced."""
+    """Return the entry point for a name, or None if it is not installed. Built-in ones cannot be overridden."""
     return _own().get((GROUPS[kind], name)) or installed(kind).get(name)
 
 
 def load(kind: str, name: str) -> Any:
-    """The factory for a name. Raises InvalidRequest if it is not installed."""
+    """Import and return a plugin's factory. Raises InvalidRequest if it is not installed."""
     point = find(kind, name)
     if point is None:
         raise InvalidRequest(f"plugin not found in the catalog: {name}")
@@ -54,7 +54,7 @@ def is_builtin(point: EntryPoint) -> bool:
 
 
 def version(point: EntryPoint) -> str:
-    """The version of the plugin's distribution, in Vault's format."""
+    """Return the version of the plugin's distribution, in Vault's format."""
     if is_builtin(point):
         return OWN_VERSION
     return f"v{point.dist.version if point.dist else '0.0.0'}"

@@ -2,9 +2,9 @@
 
 With ``keep_deleted_for``, the data of a mount is kept for a while, so that the mount can be restored.
 
-The transaction that removes one also records the folder with its data at ``core/deletions/<id>``. From then on no
-request reaches that folder. A few entries are deleted before the request is answered, and more of them in the
-background, one folder after the other. The active node continues with this after a crash.
+The transaction that removes one also records its storage prefix at ``core/deletions/<id>``. From then on, no request
+reaches that prefix. Small amounts of data are deleted before the response is sent, and larger ones in the background,
+one prefix at a time. The active node resumes this after a crash.
 """
 
 from __future__ import annotations
@@ -29,15 +29,18 @@ _log = logging.getLogger("caveau.server.deletions")
 FOLDER = "core/deletions/"
 KIND = "deletion"
 """The kind of entries in the expiry index for mounts that can no longer be restored."""
-_AT_ONCE = 1000  # entries that are deleted before the request is answered
-_AGAIN_SECONDS, _LONGEST_SECONDS = 5.0, 300.0  # between attempts
+_AT_ONCE = 1000  # entries that are deleted before the response is sent
+_AGAIN_SECONDS, _LONGEST_SECONDS = 5.0, 300.0  # backoff between attempts
 
 
 @dataclass(frozen=True, slots=True)
 class Deletion(StoredRecord):
-    """A folder to delete, a prefix of storage keys. ``path`` is that of the former mount, including its namespace, or
-    that of the former namespace. ``type`` is that of the mount, or ``namespace``. ``time`` is when it was removed, in
-    seconds since the epoch. Until ``until``, the mount can be restored from ``entry``, its entry in the mount table."""
+    """A pending deletion of all storage keys under the prefix ``folder``.
+
+    ``path`` is the path of the former namespace, or of the former mount including its namespace. ``type`` is the mount
+    type, or ``namespace``. ``time`` is when it was removed, in seconds since the epoch. Until ``until``, the mount can
+    be restored from ``entry``, its serialized mount table entry.
+    """
 
     id: str
     folder: str
@@ -53,11 +56,11 @@ class Deletion(StoredRecord):
         return MountEntry.load(self.entry.encode())
 
     def describe(self, *, restorable: bool) -> dict[str, str]:
-        """``restorable``: whether the mount can be restored in the namespace that sees this."""
-        shown = {"path": self.path, "type": self.type, "removed": rfc3339(self.time)}
+        """Return the deletion in API format. ``restorable`` is whether the caller's namespace can restore the mount."""
+        data = {"path": self.path, "type": self.type, "removed": rfc3339(self.time)}
         if self.entry and restorable:
-            shown |= {"mount": self.mount.point, "restorable_until": rfc3339(self.until)}
-        return shown
+            data |= {"mount": self.mount.point, "restorable_until": rfc3339(self.until)}
+        return data
 
 
 class Deletions(Folder[Deletion]):
@@ -77,7 +80,7 @@ class Deletions(Folder[Deletion]):
         self.put(view, id_, deletion, new=True)
 
     async def restorable(self, view: ReadView, id_: str) -> Deletion | None:
-        """The deletion with this id, if its mount can still be restored."""
+        """Return the deletion with this ID if its mount can still be restored, otherwise None."""
         deletion = await self.get(view, id_)
         return deletion if deletion is not None and deletion.until > self._clock.time() else None
 
@@ -86,7 +89,8 @@ class Deletions(Folder[Deletion]):
         self.put(view, deletion.id, replace(deletion, until=0.0, entry=""))
 
     async def all(self, view: ReadView) -> list[Deletion]:
-        return sorted([each async for _, each in self.items(view)], key=lambda each: each.time)
+        """Return all pending deletions, oldest first."""
+        return sorted([deletion async for _, deletion in self.items(view)], key=lambda deletion: deletion.time)
 
     async def begin(self, id_: str) -> bool:
         """Delete the data now if there is little, and otherwise in the background. Returns whether it is deleted."""
@@ -104,7 +108,7 @@ class Deletions(Folder[Deletion]):
         await self.begin(due.id)
 
     async def work(self) -> None:
-        """Finish all deletions, forever."""
+        """Process pending deletions in the background until cancelled, retrying with backoff."""
         while True:
             self._more.clear()
             await tasks.until_done(
@@ -116,22 +120,23 @@ class Deletions(Folder[Deletion]):
         for deletion in await self.all(self._store):
             if deletion.until > self._clock.time():
                 continue
-            what = f"{deletion.type} at {deletion.path}"
-            _log.info("deleting the data of the former %s in the background", what)
+            label = f"{deletion.type} at {deletion.path}"
+            _log.info("deleting the data of the former %s in the background", label)
             await self._delete(deletion.id)
-            _log.info("the data of the former %s is deleted", what)
+            _log.info("the data of the former %s is deleted", label)
 
-    async def _delete(self, id_: str, most: int = 0) -> bool:
+    async def _delete(self, id_: str, limit: int = 0) -> bool:
+        """Delete up to ``limit`` entries (0 for all) of a deletion. Return False if some remain."""
         deletion = await self._store.run(self._doomed, ATTEMPTS, id_)
         if deletion is None:
             return True
-        if not await clear(self._store, deletion.folder, most):
+        if not await clear(self._store, deletion.folder, limit):
             return False
         await self._store.remove(FOLDER + id_)
         return True
 
     async def _doomed(self, txn: Transaction, id_: str) -> Deletion | None:
-        """The deletion with this id, whose mount cannot be restored from now on. None if there is nothing to delete."""
+        """Mark a deletion as no longer restorable and return it. Return None if it is missing or still retained."""
         deletion = await self.get(txn, id_)
         if deletion is None or deletion.until > self._clock.time():
             return None

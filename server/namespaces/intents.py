@@ -1,13 +1,13 @@
-"""Intents: records of work outside the store, until the request that does it is committed.
+"""Intents: write-ahead records of work in an external system, kept until the request that does it commits.
 
 An intent is stored at ``sys/intent/<id>``, with an entry in the expiry index. Both are durable before the handler acts,
-and are deleted in the transaction of its request. If that is not committed, because the request failed or the server
-died, the engine has to undo or complete the work. This is tried immediately after a failure or an unseal, and then at
-growing intervals.
+and are deleted in the request's transaction. If that does not commit, because the request failed or the server crashed,
+the engine has to undo or complete the work. This is tried immediately after a failure or an unseal, and then with
+exponential backoff.
 
-The work of a request is cancelled after ``EXTERNAL_SECONDS``. After a failover, the previous active node may still be
-running and unaware of the change. The new one therefore does not need to know which requests are in progress there. It
-waits for longer than that time by its own clock.
+The work of a request is cancelled after ``EXTERNAL_TIMEOUT_SECONDS``. After a failover, the previous active node may
+still be running, unaware of the change. The new one waits longer than that timeout by its own clock, so it does not
+need to know which requests are in flight there.
 """
 
 from __future__ import annotations
@@ -41,13 +41,13 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.intents")
 _INTENT = "intent"  # the kind of these entries in the expiry index
-_LOOK_SECONDS = 60.0  # after this time, a check finds requests that ended without a trace
-_OTHERS_SECONDS = 1.5 * EXTERNAL_SECONDS  # after this time, requests of another node are no longer in progress
+_LOOK_SECONDS = 60.0  # interval of the check for requests that finished without releasing their intents
+_OTHERS_SECONDS = 1.5 * EXTERNAL_SECONDS  # after this time, requests of another node are no longer in flight
 _LONGEST_WAIT = 9  # after this number of failures, the interval stays at about 43 minutes
 
 
 class RecoveryFailed(InvalidRequest):
-    """The work of a request outside the store could not be undone or completed."""
+    """A request's work in an external system could not be undone or completed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,10 +98,12 @@ class Intents(Folder[IntentEntry]):
     # Requests in progress
 
     async def note(self, mount: Mount, path: str, kind: str, details: Mapping[str, Any], ids: list[str]) -> Intent:
-        """Store an intent for work at ``path`` of a mount. Its id is added to ``ids`` before anything else. The caller
-        must pass these ids to ``release`` in any case."""
-        known = mount.engine.lease_kinds.get(kind)
-        if known is None or not (known.recover or known.revoke):
+        """Store an intent for work at ``path`` of a mount.
+
+        Its ID is appended to ``ids`` before it is stored. The caller must always pass these IDs to ``release``.
+        """
+        lease_kind = mount.engine.lease_kinds.get(kind)
+        if lease_kind is None or not (lease_kind.recover or lease_kind.revoke):
             raise TypeError(f"the engine at {mount.point} can neither recover nor revoke {kind!r}")
         now = self._tenant.clock.time()
         id_, holder = random_id(), self._holder.id
@@ -118,7 +120,7 @@ class Intents(Folder[IntentEntry]):
         self._tenant.expiry.remove(view, intent.time + _LOOK_SECONDS, _INTENT, intent.id)
 
     def release(self, mount: Mount, ids: Sequence[str], *, failed: bool) -> None:
-        """The request of these intents has ended. If it has ``failed``, they are recovered in the background."""
+        """Mark the request of these intents as finished. If it ``failed``, recover them in the background."""
         self._holder.in_progress.difference_update(ids)
         # otherwise they are due after the next unseal
         if failed and self._tenant.namespaces.in_service:
@@ -126,24 +128,25 @@ class Intents(Folder[IntentEntry]):
                 self._tenant.begin(self._settle_now(id_), f"recover {mount.entry.uuid} {id_}")
 
     async def _settle_now(self, id_: str) -> None:
+        """Try to recover an intent, and log any failure."""
         try:
             await self._try(id_)
         except Exception as error:
             _log.error("recovery of a request's work in another system failed and will be retried: %s", reason(error))
 
     def _under_way(self, entry: IntentEntry) -> bool:
-        """Whether the request of an intent may still be in progress."""
+        """Return whether the request of an intent may still be in flight."""
         if entry.holder == self._holder.id:
-            # It belongs to this process, the only one of this node or with this store.
+            # The intent belongs to this process, which is the only one for this node or store.
             return entry.id in self._holder.in_progress
         return self._tenant.clock.time() < self._since + _OTHERS_SECONDS
 
     # For operators
 
     async def all(self) -> list[IntentEntry]:
-        """All intents that need recovery, oldest first. Those of requests in progress are omitted."""
-        left = [entry async for _, entry in self.items(self._store) if not self._under_way(entry)]
-        return sorted(left, key=lambda entry: entry.time)
+        """Return all intents that need recovery, oldest first, omitting those of in-flight requests."""
+        pending = [entry async for _, entry in self.items(self._store) if not self._under_way(entry)]
+        return sorted(pending, key=lambda entry: entry.time)
 
     async def recover(self, id_: str) -> None:
         """Recover an intent now. Raises RecoveryFailed, and InvalidRequest if there is none that can be recovered."""
@@ -191,6 +194,7 @@ class Intents(Folder[IntentEntry]):
                 await self._store.run(partial(self._postpone, id_=entry.id, until=until))
 
     async def _expire(self, due: Due) -> None:
+        """Handle a due index entry: recover its intent, postpone it while it is in use, or delete a stale entry."""
         entry = await self.get(self._store, due.id)
         if entry is None or self._tenant.expiry.key(entry.due, _INTENT, due.id) != due.key:
             await self._store.remove(due.key)
@@ -200,11 +204,11 @@ class Intents(Folder[IntentEntry]):
             await self._try(due.id)
 
     async def _try(self, id_: str, *, fail: bool = False) -> None:
-        """Recover an intent. If that fails, it is due again later. Raises RecoveryFailed if ``fail`` is set."""
-        attempt = self._attempts(id_)
-        if attempt.locked() and not fail:
+        """Recover an intent, and schedule a retry if that fails. Raises RecoveryFailed only if ``fail`` is set."""
+        lock = self._attempts(id_)
+        if lock.locked() and not fail:
             return
-        async with attempt:
+        async with lock:
             try:
                 await self._store.run(partial(self._settle, id_=id_), 1)
             except (Sealed, StoreError):
@@ -213,10 +217,11 @@ class Intents(Folder[IntentEntry]):
                 text = str(error)[:ERROR_LENGTH]
                 await self._store.run(partial(self._note_failure, id_=id_, error=text))
                 if fail:
-                    give_up = f"to give up this unfinished work, delete sys/intents/{id_}"
-                    raise RecoveryFailed(f"failed to recover: {text}; {give_up}") from error
+                    hint = f"to give up this unfinished work, delete sys/intents/{id_}"
+                    raise RecoveryFailed(f"failed to recover: {text}; {hint}") from error
 
     async def _settle(self, txn: Transaction, id_: str) -> None:
+        """Call the engine to recover an intent, and delete the intent within ``txn``."""
         entry = await self.get(txn, id_)
         if entry is None:  # its request was committed after all
             return
@@ -237,6 +242,7 @@ class Intents(Folder[IntentEntry]):
         txn.on_commit(lambda: _log.info("the work of %s in another system was recovered", entry.path))
 
     def _mount(self, entry: IntentEntry) -> Mount:
+        """Return the current or former mount of an intent. Raises InvalidRequest if no engine can recover it."""
         for mount in chain(self._tenant.router, self._tenant.router.former()):
             if mount.entry.uuid == entry.mount:
                 if entry.kind not in mount.engine.lease_kinds:
@@ -245,6 +251,7 @@ class Intents(Folder[IntentEntry]):
         raise InvalidRequest(f"there is no engine for {entry.path}")
 
     async def _note_failure(self, txn: Transaction, id_: str, error: str) -> None:
+        """Record a failed recovery, and schedule the next attempt with backoff."""
         entry = await self.get(txn, id_)
         if entry is None:
             return

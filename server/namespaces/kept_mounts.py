@@ -1,6 +1,6 @@
-"""Enables mounts of an old server for which there was no engine when its data was taken over.
+"""Enables migrated mounts for which no engine was available at the time of the migration.
 
-``server/adoption/new_mount.py`` has kept their data, and describes how.
+``server/adoption/new_mount.py`` retains their data, and describes the format.
 """
 
 from __future__ import annotations
@@ -34,6 +34,8 @@ _log = logging.getLogger("caveau.server.node")
 
 @dataclass(slots=True)
 class KeptMount(OldEntry):
+    """A mount of the old server, with its retained storage entries in ``values``."""
+
     values: Mapping[str, bytes]
 
     def get(self, key: str) -> bytes | None:
@@ -44,6 +46,7 @@ class KeptMount(OldEntry):
         return None if value is None else json.loads(value)
 
     def names(self, folder: str = "") -> list[str]:
+        """List the names directly under a prefix. Folders end in a slash."""
         inside = (key.removeprefix(folder).partition("/") for key in self.keys(folder))
         return list(dict.fromkeys(name + slash for name, slash, _ in inside))
 
@@ -65,15 +68,18 @@ class NewData:
         return await work(self._view)
 
     def leave(self, what: str, why: str) -> None:
+        """Log that an item is not migrated, and why."""
         _log.warning("%s%s is not taken over: %s", self._place, what, why)
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
-        """Do nothing: nobody waits for a report."""
+        """Do nothing, because no migration report is produced here."""
 
 
 async def enable(tenant: Tenant) -> None:
-    """Enable the mounts of a namespace that now have an engine. What does not work is logged, and tried again after the
-    next unseal, and when a plugin is registered."""
+    """Enable the retained mounts of a namespace that now have an engine.
+
+    Failures are logged, and retried after the next unseal and when a plugin is registered.
+    """
     folder = f"{tenant.namespace.prefix}adopted/"
     for name in await tenant.store.list(folder):
         try:
@@ -93,25 +99,25 @@ async def enable(tenant: Tenant) -> None:
 
 
 async def _enable(txn: Transaction, tenant: Tenant, folder: str) -> str:
-    """Enable the mount that is kept in a folder. Returns its path, or an empty text if there is no engine for it."""
+    """Enable the mount retained under ``folder``. Return its path, or an empty string if it has no engine."""
     raw = await txn.get(f"{folder}mount")
     if raw is None:
         return ""
     stored = json.loads(raw)
     old = KeptMount(stored["entry"].get("table") or "mounts", stored["entry"], stored["is_vault"], {})
     kind: Kind = "auth" if old.table == "auth" else "secret"
-    # The old id may be that of a mount whose data is about to be deleted: an attempt to take it over.
+    # The old UUID may belong to a mount from an earlier migration attempt, whose data is about to be deleted.
     entry = replace(old.renewed(), uuid=str(uuid4()))
-    listed = await catalog.find(txn, kind, old.type)
-    if not entry.registered and plugins.find(kind, old.type) is None and listed is not None:
-        entry = replace(entry, registered=True, plugin_version=listed.choose())  # it was an engine of the old server
-    elif (listed if entry.registered else plugins.find(kind, old.type)) is None:
+    plugin = await catalog.find(txn, kind, old.type)
+    if not entry.registered and plugins.find(kind, old.type) is None and plugin is not None:
+        entry = replace(entry, registered=True, plugin_version=plugin.choose())  # it was built into the old server
+    elif (plugin if entry.registered else plugins.find(kind, old.type)) is None:
         return ""
     names = await txn.list(f"{folder}data/")
     old.values = {unescape(name): await txn.get(f"{folder}data/{name}") or b"" for name in names}
     mount = await tenant.mounts.enable(txn, entry, set_up=not entry.registered)
-    place = tenant.namespace.path + old.point
-    await mount.engine.adopt(old, NewData(PrefixView(txn, mount.prefix), place))
+    full_path = tenant.namespace.path + old.point
+    await mount.engine.adopt(old, NewData(PrefixView(txn, mount.prefix), full_path))
     for key in ("mount", *(f"data/{name}" for name in names)):
         txn.delete(folder + key)
-    return place
+    return full_path

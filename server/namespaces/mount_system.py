@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class MountSystem:
-    """The services of the server for the engine of one mount."""
+    """The server's services for the engine of one mount. Implements the framework's ``System`` protocol."""
 
     tenant: Tenant
     point: str
@@ -50,6 +50,7 @@ class MountSystem:
         return self.tenant.leases.lifetime(self.point, lease, increment).ttl
 
     def keep_deleted_for(self) -> float:
+        """Return the number of seconds for which deleted data is retained."""
         return self.tenant.current.config.keep_deleted_for
 
     async def generate_password(self, policy: str) -> str:
@@ -66,6 +67,7 @@ class MountSystem:
         return await self.tenant.external_keys.open(self.tenant.store, self.point, reference)
 
     async def fill_template(self, template: str, client: Client | None, *, wildcards: bool = False) -> str | None:
+        """Render an identity template for the client's entity. Return None if it cannot be resolved."""
         entity = client.entity_id if client else ""
         profile = await self.tenant.identity.profile(self.tenant.store, entity) if entity else None
         return render(template, profile, wildcards=wildcards)
@@ -82,6 +84,7 @@ class MountSystem:
         return (mount and mount.entry.config.allowed_response_headers) or ()
 
     async def entity(self, id: str) -> Mapping[str, Any] | None:
+        """Return an entity with its aliases and groups as plain data, or None if it does not exist."""
         profile = await self.tenant.identity.profile(self.tenant.store, id)
         if profile is None:
             return None
@@ -92,6 +95,7 @@ class MountSystem:
         return {**stored_fields(entity), "aliases": aliases, "groups": [*map(stored_fields, profile.groups)]}
 
     async def wrap(self, data: Mapping[str, Any], ttl: int) -> WrapInfo:
+        """Store ``data`` behind a response-wrapping token with the given TTL."""
         path = f"{self.point}wrapped"
         response = await self.tenant.store.run(
             lambda txn: wrap(self.tenant, txn, Response(data=data), path, ttl, secrets.token_hex(16))
@@ -100,27 +104,33 @@ class MountSystem:
         return response.wrap_info
 
     async def transact(self, work: Callable[[View], Awaitable[T]], *, settles: Intent | None = None) -> T:
-        async def whole(txn: Transaction) -> T:
+        """Run ``work`` in a new transaction on the mount's storage, which also deletes the intent ``settles``."""
+
+        async def run_work(txn: Transaction) -> T:
             result = await work(PrefixView(txn, self.prefix))
             if settles is not None:
                 self.tenant.intents.settle(txn, settles)
             return result
 
-        return await self.tenant.store.run(whole)
+        return await self.tenant.store.run(run_work)
 
     def schedule(self, storage: View, when: float, id: str) -> None:
-        whole, kind, thing = _whole(storage), scheduled_work.KIND, scheduled_work.thing(self.uuid, id)
+        """Schedule the engine's job ``id`` for ``when`` (seconds since the epoch), in the transaction of
+        ``storage``.
+        """
+        root_view, kind, entry_id = _whole(storage), scheduled_work.KIND, scheduled_work.thing(self.uuid, id)
         if when > self.tenant.clock.time():
-            self.tenant.expiry.add(whole, scheduled_work.not_before(when), kind, thing)
+            self.tenant.expiry.add(root_view, scheduled_work.not_before(when), kind, entry_id)
             return
-        self.tenant.expiry.add(whole, when, kind, thing)
-        on_commit(whole, self.tenant.expiry.wake)
+        self.tenant.expiry.add(root_view, when, kind, entry_id)
+        on_commit(root_view, self.tenant.expiry.wake)
 
     def unschedule(self, storage: View, when: float, id: str) -> None:
-        thing = scheduled_work.thing(self.uuid, id)
-        self.tenant.expiry.remove(_whole(storage), scheduled_work.not_before(when), scheduled_work.KIND, thing)
+        entry_id = scheduled_work.thing(self.uuid, id)
+        self.tenant.expiry.remove(_whole(storage), scheduled_work.not_before(when), scheduled_work.KIND, entry_id)
 
     def uses(self, engine: Engine) -> bool:
+        """Return whether ``engine`` still serves a mount, or the leases of a former one."""
         router = self.tenant.router
         return any(mount.engine is engine for mount in chain(router, router.former()))
 
@@ -132,21 +142,24 @@ class MountSystem:
         *,
         storage: View | None = None,
     ) -> None:
+        """Publish an event, after the commit of ``storage`` if it is given."""
         tenant, mount = self.tenant, self.tenant.router.get(self.point)
         if mount is None:  # it was removed in the meantime
             return
-        tell = partial(tenant.namespaces.events.happened, tenant.namespace.path, mount, path, event_type, describe)
+        publish = partial(tenant.namespaces.events.happened, tenant.namespace.path, mount, path, event_type, describe)
         if storage is None:
-            tell()
+            publish()
         else:
-            on_commit(_whole(storage), tell)
+            on_commit(_whole(storage), publish)
 
     def count_client(self, storage: View, names: Iterable[str]) -> None:
+        """Count a certificate with these names as a client, after the commit."""
         if (mount := self.tenant.router.get(self.point)) is not None:
-            note = self.tenant.hooks.count_certificate_client
-            on_commit(_whole(storage), partial(note, self.tenant.namespace, mount.entry.accessor, tuple(names)))
+            count = self.tenant.hooks.count_certificate_client
+            on_commit(_whole(storage), partial(count, self.tenant.namespace, mount.entry.accessor, tuple(names)))
 
     def user_created(self, storage: View, name: str) -> None:
+        """Clear the failed logins that were counted for ``name`` before the user existed."""
         if (mount := self.tenant.router.get(self.point)) is not None:
             self.tenant.current.lockout.created(_whole(storage), mount, name)
 
@@ -158,6 +171,7 @@ class MountSystem:
 
     @contextlib.asynccontextmanager
     async def intend(self, kind: str, details: Mapping[str, Any]) -> AsyncIterator[Intent]:
+        """Record an intent for external work that the block does under a timeout. Unless settled, it is recovered."""
         mount = self.tenant.router.get(self.point)
         if mount is None:
             raise InvalidRequest(f"the mount at {self.point} is out of service")
@@ -170,5 +184,6 @@ class MountSystem:
 
 
 def _whole(storage: View) -> View:
+    """Return the view of the whole store that underlies a mount's view."""
     assert isinstance(storage, PrefixView)
     return storage.whole

@@ -40,7 +40,7 @@ class MountTable:
         self._store = tenant.store
         self._router = tenant.router
         self._active = tenant.namespaces.active
-        # The stored entries by mount point, as of the change with this random id. Each change of the tables has one.
+        # The stored entries by mount point, as of a change ID. Every change of the tables gets a new random ID.
         self._points: dict[str, MountEntry] = {}
         self._change: bytes | None = b"unknown"
         self._change_key = f"{self._prefix}core/mounts-changed"
@@ -100,11 +100,11 @@ class MountTable:
         """Create the mount for an entry, with an engine that is not set up yet. Raises InvalidRequest."""
         tenant, prefix = self._tenant, self._prefix + entry.storage_prefix
         system = MountSystem(tenant, entry.point, prefix, entry.uuid)
-        folder = tenant.current.config.namespace_files_directory if tenant.namespace.path else "/"
+        files_directory = tenant.current.config.namespace_files_directory if tenant.namespace.path else "/"
         context = Context(
             entry.point, entry.accessor, entry.uuid, entry.options or {}, tenant.clock, system, tenant.namespace.path,
             tenant.current.config.allows_server_credentials(tenant.namespace.path),
-            ServerFiles(folder), self._active,
+            ServerFiles(files_directory), self._active,
         )  # fmt: skip
         if entry.registered:
             return await tenant.namespaces.plugins.mount(entry, context, prefix, view)
@@ -121,15 +121,18 @@ class MountTable:
         return Mount(entry, engine, prefix, version=version)
 
     async def _load(self, entry: MountEntry) -> Mount | None:
-        """The mount for a stored entry; None if it does not work. Raises StoreUnreachable, as no mount works then."""
+        """Build and set up the mount for a stored entry. Log the error and return None if that fails.
+
+        Raises StoreUnreachable, because no mount can work in that case.
+        """
         try:
             mount = await self.build(entry, self._store)
             engine = mount.engine
-            begin = engine.resume if isinstance(engine, HostedEngine) else engine.setup
+            initialize = engine.resume if isinstance(engine, HostedEngine) else engine.setup
             if self._active:
-                await self._store.run(lambda txn: begin(PrefixView(txn, mount.prefix)))
+                await self._store.run(lambda txn: initialize(PrefixView(txn, mount.prefix)))
             else:
-                await begin(PrefixView(self._store, mount.prefix))
+                await initialize(PrefixView(self._store, mount.prefix))
         except StoreUnreachable:
             raise
         except CaveauError as error:
@@ -143,28 +146,31 @@ class MountTable:
     async def follow(self) -> None:
         """Update the mounts from the store, on a standby."""
         stored = {entry.uuid: entry for entry in await stored_mounts(self._store, self._prefix) if not entry.tainted}
-        gone, fresh = [], []
+        removed, added = [], []
         for mount in self._router:
             if (entry := stored.pop(mount.entry.uuid, None)) == mount.entry:
                 continue
-            gone.append(mount)
+            removed.append(mount)
             if entry is not None and (entry.options, entry.point) == (mount.entry.options, mount.point):
-                fresh.append(mount.changed(entry))
+                added.append(mount.changed(entry))
             elif entry is not None:
                 stored[entry.uuid] = entry
-        fresh += filter(None, [await self._load(entry) for entry in stored.values()])
-        for mount in gone:
+        added += filter(None, [await self._load(entry) for entry in stored.values()])
+        for mount in removed:
             self._router.remove(mount.point)
-        for mount in fresh:
+        for mount in added:
             self._router.add(mount)
-        kept = {id(mount.engine) for mount in fresh}
-        for mount in gone:
+        kept = {id(mount.engine) for mount in added}
+        for mount in removed:
             if id(mount.engine) not in kept:
                 self._tenant.begin(_cleanup(mount), f"cleanup {mount.point}")
 
     async def in_the_way(self, view: View, point: str) -> MountEntry | None:
-        """The mount at, above or below ``point``, even if it is being removed. Reads the last change of the tables in
-        the caller's transaction, so that one of two conflicting requests runs again."""
+        """Return the mount entry at, above or below ``point``, even if it is being removed.
+
+        This reads the tables' change ID in the caller's transaction, so that one of two conflicting requests is
+        retried.
+        """
         points = self._points
         if await view.get(self._change_key) != self._change:  # this transaction builds on a change in progress
             points = {entry.point: entry for entry in await stored_mounts(view, self._prefix)}
@@ -184,21 +190,25 @@ class MountTable:
         change = secrets.token_bytes(8)
         view.put(self._change_key, change)
 
-        def take_up() -> None:
+        def update_cache() -> None:
             self._change = change
             self._points.pop(old_point, None)
             if entry is not None:
                 self._points[entry.point] = entry
 
-        on_commit(view, take_up)
+        on_commit(view, update_cache)
 
     async def enable(self, view: View, entry: MountEntry, *, set_up: bool = True) -> Mount:
-        """Add a mount, which is available after the transaction has committed. ``set_up``: False if its data is written
-        later, so that a plugin must not start yet. Raises InvalidRequest."""
-        if (taken := await self.in_the_way(view, entry.point)) is not None:
-            raise InvalidRequest(f"path is already in use at {taken.path}")
-        if (below := await self._tenant.namespaces.in_the_way(view, self._tenant.namespace, entry.point)) is not None:
-            raise InvalidRequest(f"path is already in use by the namespace {below.path}")
+        """Add a mount, which becomes available after the commit. Raises InvalidRequest.
+
+        Pass ``set_up=False`` if its data is written later, so that a plugin does not start yet.
+        """
+        if (conflict := await self.in_the_way(view, entry.point)) is not None:
+            raise InvalidRequest(f"path is already in use at {conflict.path}")
+        if (
+            child_namespace := await self._tenant.namespaces.in_the_way(view, self._tenant.namespace, entry.point)
+        ) is not None:
+            raise InvalidRequest(f"path is already in use by the namespace {child_namespace.path}")
         mount = await self.build(entry, view)
         self._save(view, entry)
         if set_up:
@@ -227,6 +237,7 @@ class MountTable:
         on_commit(view, lambda: self._swap(old, mount))
 
     async def rebuild(self, view: View, mount: Mount) -> None:
+        """Replace a mount's engine with a new instance when the transaction commits, reloading an external plugin."""
         if isinstance(mount.engine, HostedEngine):
             mount.engine.reload()
         fresh = await self.build(await self.stored_entry(view, mount), view)
@@ -234,6 +245,7 @@ class MountTable:
         on_commit(view, lambda: self._swap(mount, fresh))
 
     def _swap(self, old: Mount, new: Mount) -> None:
+        """Replace ``old`` with ``new`` in the router, and shut down the old engine if it is no longer used."""
         if new.point != old.point:
             self._router.leave(old.point, new)
         self._router.add(new)
@@ -241,9 +253,12 @@ class MountTable:
             self._tenant.begin(_cleanup(old), f"cleanup {old.point}")
 
     async def disable(self, view: View, point: str) -> Callable[[], asyncio.Task[bool]] | None:
-        """Disable a mount. Returns a function to call after the commit, or None if there is no such mount or it is
-        already being removed. The path is free when the task that this starts has ended, with whether the data is
-        deleted. If it fails, it is tried again when the mount is disabled again, and after the next unseal."""
+        """Disable a mount. Return a function to call after the commit, or None if the mount is missing or being
+        removed.
+
+        The function starts a task that frees the path and returns whether the data was deleted. If the task fails, it
+        is retried when the mount is disabled again, and after the next unseal.
+        """
         if point in SINGLETONS or point == "auth/token/":
             raise InvalidRequest(f'cannot unmount "{point}"')
         entry = await self.in_the_way(view, point)  # not from the router, which only has working mounts
@@ -280,29 +295,29 @@ class MountTable:
         deletions, path = tenant.namespaces.deletions, tenant.namespace.path + entry.point
         seconds = tenant.current.config.keep_deleted_for
         until = tenant.clock.time() + seconds if seconds else 0.0
-        kept = replace(entry, tainted=False).dump().decode() if seconds else ""
+        retained_entry = replace(entry, tainted=False).dump().decode() if seconds else ""
 
-        async def forget(txn: Transaction) -> Callable[[], Awaitable[bool]] | None:
+        async def remove_entry(txn: Transaction) -> Callable[[], Awaitable[bool]] | None:
             txn.delete(self._prefix + entry.key)
             self._changed(txn, entry.point, None)
             folder = self._prefix + entry.storage_prefix
-            deletions.add(txn, entry.uuid, folder, path, entry.type, until=until, entry=kept)
+            deletions.add(txn, entry.uuid, folder, path, entry.type, until=until, entry=retained_entry)
             if seconds:
                 tenant.expiry.add(txn, until, KIND, entry.uuid)
             return self._tenant.revocations.end_tokens(txn, entry.point) if entry.table == "auth" else None
 
-        delete_tokens = await self._store.run(forget)
+        delete_tokens = await self._store.run(remove_entry)
         done = delete_tokens is None or await delete_tokens()
         return await deletions.begin(entry.uuid) and done
 
     async def restore(self, view: View, deletion: Deletion, entry: MountEntry) -> None:
-        """Bring back a disabled mount. ``entry``: its old one, perhaps with another path. Raises InvalidRequest."""
+        """Restore a disabled mount. ``entry`` is its old entry, possibly with another path. Raises InvalidRequest."""
         self._tenant.namespaces.deletions.delete(view, deletion.id)
         self._tenant.expiry.remove(view, deletion.until, KIND, deletion.id)
         await self.enable(view, entry)
 
     async def _finish_requests(self, mount: Mount) -> None:
-        """Wait for the requests to a disabled mount: only its engine can revoke what they issue, or undo it."""
+        """Wait for in-flight requests to a disabled mount, because only its engine can revoke or undo their work."""
         with suppress(TimeoutError):
             async with asyncio.timeout(EXTERNAL_SECONDS):
                 await self._tenant.in_progress.ended(mount.entry.uuid)
@@ -310,6 +325,7 @@ class MountTable:
                     await asyncio.wait(recoveries)
 
     async def _finish_purge(self, entry: MountEntry) -> None:
+        """Resume an interrupted purge of a disabled mount, and log any failure."""
         try:
             await self._purge(entry)
         except Exception:
@@ -317,6 +333,7 @@ class MountTable:
 
 
 def _plugin(kind: str, name: str) -> tuple[Callable[[Context], Engine], str]:
+    """Import a plugin, and return its engine factory and version."""
     factory: Callable[[Context], Engine] = plugins.load(kind, name)
     point = plugins.find(kind, name)
     assert point is not None  # otherwise load would have failed
@@ -324,11 +341,12 @@ def _plugin(kind: str, name: str) -> tuple[Callable[[Context], Engine], str]:
 
 
 def has_leases(mount: Mount | None) -> bool:
-    """Whether there may be leases that only the mount's engine can revoke (None: the engine does not work)."""
+    """Return whether there may be leases that only the mount's engine can revoke. None means a broken engine."""
     return mount is None or bool(mount.engine.lease_kinds)
 
 
 async def _cleanup(mount: Mount) -> None:
+    """Shut down a mount's engine, and log any failure."""
     try:
         await mount.engine.cleanup()
     except Exception:

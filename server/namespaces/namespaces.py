@@ -126,7 +126,7 @@ class Namespaces:
         self.reaper.task = asyncio.create_task(self.reaper.run(), name="expiry")
         self._revoker = asyncio.create_task(self.tokens.trees.work(self.store), name="end token trees")
         self._deleter = asyncio.create_task(self.deletions.work(), name="delete data")
-        for namespace in [each for each in self._by_path.values() if each.tainted]:
+        for namespace in [namespace for namespace in self._by_path.values() if namespace.tainted]:
             self._begin_deletion(namespace)
 
     async def close(self, reason: type[Unavailable] = Sealed) -> None:
@@ -143,6 +143,7 @@ class Namespaces:
         self.store.close(reason)
 
     async def _salt(self, txn: Transaction) -> bytes:
+        """Return the token salt, generating it on first start."""
         salt = await txn.get(_SALT)
         if salt is None:
             salt = secrets.token_bytes(32)
@@ -151,17 +152,18 @@ class Namespaces:
         return salt
 
     async def _load(self) -> list[Namespace]:
-        found = await stored_namespaces(self.store)
-        if found or await self.store.get(NO_NAMESPACES) is None:
+        """Load the stored namespaces into memory, and return them."""
+        namespaces = await stored_namespaces(self.store)
+        if namespaces or await self.store.get(NO_NAMESPACES) is None:
             self.unused = False
-        for namespace in found:
+        for namespace in namespaces:
             self._know(namespace)
-        return found
+        return namespaces
 
     async def follow(self) -> None:
         """Update the list of namespaces from the store, on a standby."""
-        stored = {each.id for each in await self._load()}
-        for namespace in [each for each in self._by_path.values() if each.id not in stored]:
+        stored = {other.id for other in await self._load()}
+        for namespace in [other for other in self._by_path.values() if other.id not in stored]:
             self.live.pop(namespace.id, None)
             del self._by_path[namespace.path]
         for tenant in [self._open.pop(id_) for id_ in list(self._open) if id_ not in self.live]:
@@ -178,45 +180,47 @@ class Namespaces:
     # Lookups
 
     def __bool__(self) -> bool:
-        """Whether there are namespaces other than the root."""
+        """Return whether there are namespaces other than the root."""
         return bool(self._by_path)
 
     def at(self, path: str) -> Namespace | None:
-        """The namespace with this path (ending in ``/``, "" for the root), even if it is being deleted."""
+        """Return the namespace with this path (ending in ``/``, empty for the root), even if it is being deleted."""
         return self._by_path.get(path) if path else ROOT
 
     def above(self, namespace: Namespace) -> list[Namespace]:
-        """The namespace and its parents, from the inside out."""
-        found = [namespace]
-        while found[-1].path and (parent := self.at(found[-1].parent)) is not None:
-            found.append(parent)
-        return found
+        """Return the namespace and its ancestors, ending with the root."""
+        chain = [namespace]
+        while chain[-1].path and (parent := self.at(chain[-1].parent)) is not None:
+            chain.append(parent)
+        return chain
 
     def below(self, namespace: Namespace, *, deep: bool = False) -> list[Namespace]:
-        """The direct children of a namespace, or with ``deep`` all descendants, sorted by path."""
-        found = [self._by_path[path] for path in sorted(self._by_path) if path != namespace.path]
-        return [each for each in found if (namespace.holds(each) if deep else each.parent == namespace.path)]
+        """Return the direct children of a namespace, or with ``deep`` all descendants, sorted by path."""
+        others = [self._by_path[path] for path in sorted(self._by_path) if path != namespace.path]
+        return [other for other in others if (namespace.holds(other) if deep else other.parent == namespace.path)]
 
     async def in_the_way(self, view: View, namespace: Namespace, point: str) -> Namespace | None:
-        """The namespace that would hide a mount at ``point`` in ``namespace``. Reads the list in the caller's
-        transaction, so that one of two conflicting requests runs again."""
+        """Return the child namespace that would shadow a mount at ``point`` in ``namespace``, if any.
+
+        This reads the list in the caller's transaction, so that one of two conflicting requests is retried.
+        """
         path = f"{namespace.path}{point.partition('/')[0]}/"
         return self._by_path.get(path) or (await self._coming(view)).get(path)
 
     async def _coming(self, view: View) -> dict[str, Namespace]:
-        """Namespaces, by path, from commits that are not durable yet, but on which the transaction builds."""
-        known = {each.id for each in self._by_path.values()}
-        return {each.path: each for each in await stored_namespaces(view, known)}
+        """Return the namespaces, by path, from commits that are visible to the transaction but not yet durable."""
+        loaded_ids = {namespace.id for namespace in self._by_path.values()}
+        return {namespace.path: namespace for namespace in await stored_namespaces(view, loaded_ids)}
 
     def of_token(self, token: TokenEntry) -> Namespace:
-        """The namespace of a token. Raises PermissionDenied if it no longer exists."""
+        """Return the namespace of a token. Raises PermissionDenied if it no longer exists."""
         namespace = self.live.get(token.namespace) if token.namespace else ROOT
         if namespace is None:
             raise PermissionDenied
         return namespace
 
     def leases_of(self, quota: LeaseCount) -> int:
-        """The number of leases and tokens to which a quota applies, in namespaces that are in use. From memory."""
+        """Return the in-memory count of leases and tokens to which a quota applies, in the namespaces in use."""
         namespace = self.at(quota.namespace)
         if namespace is None:
             return 0
@@ -225,17 +229,18 @@ class Namespaces:
             return index.watched(quota)
         if quota.mount:
             return index.count(quota.mount)
-        below = self.below(namespace, deep=True) if quota.inheritable else []
-        return index.total + sum(self.leases[each.prefix].total for each in below)
+        descendants = self.below(namespace, deep=True) if quota.inheritable else []
+        return index.total + sum(self.leases[descendant.prefix].total for descendant in descendants)
 
     async def expirations(self, end: float) -> AsyncIterator[tuple[Namespace, float]]:
-        """The namespace of each lease and token that expires before ``end``, and when it does."""
+        """Yield the namespace and expiry time of each lease and token that expires before ``end``."""
         for namespace in (ROOT, *self.live.values()):
             async for when, kind in self.expiry_index.until(self.store, namespace.prefix, end):
                 if kind in (LEASE, EXPIRY_KIND):
                     yield namespace, when
 
     def _know(self, namespace: Namespace) -> None:
+        """Add or update a namespace in the in-memory indexes."""
         self._by_path[namespace.path] = namespace
         if namespace.tainted:
             self.live.pop(namespace.id, None)
@@ -245,8 +250,10 @@ class Namespaces:
     # Requests
 
     async def select(self, incoming: Incoming) -> tuple[Tenant, Incoming]:
-        """The tenant of a request, whose namespace is determined by the header and the start of the path. Also returns
-        the request with a path relative to it. Raises NotFound and Unavailable."""
+        """Resolve a request's namespace from its header and path prefix.
+
+        Returns the tenant, and the request with a path relative to it. Raises NotFound or Unavailable.
+        """
         namespace, path = self.of_request(incoming)
         if incoming.token and (path in ABOUT_ONE or path in _ABOUT_ITSELF):
             # These requests work for any wrapping token or own token, without knowing its namespace.
@@ -262,16 +269,16 @@ class Namespaces:
         return await self.tenant(namespace), incoming
 
     def of_request(self, incoming: Incoming) -> tuple[Namespace, str]:
-        """The namespace of a request, and the path within it. Raises NotFound.
+        """Return the namespace of a request, and the path within it. Raises NotFound.
 
-        As long as no namespace has ever been created, the header has no effect, as in Vault without Enterprise: a
-        forgotten VAULT_NAMESPACE would stop every client. Only requests about namespaces are still refused.
+        Until a namespace has been created, the header is ignored, as in Vault Community Edition: a leftover
+        VAULT_NAMESPACE would otherwise break every client. Only requests to ``sys/namespaces`` are still rejected.
         """
         ignored = self.unused and not f"{incoming.path}/".startswith(_ABOUT_NAMESPACES)
         return self.find("" if ignored else incoming.namespace, incoming.path)
 
     def find(self, header: str, path: str) -> tuple[Namespace, str]:
-        """The namespace of a request, and the path within it. Raises NotFound."""
+        """Resolve a namespace header and a path to the innermost namespace and the path within it. Raises NotFound."""
         namespace = self.at(header)
         if namespace is None or namespace.tainted:
             raise NotFound("namespace not found")
@@ -283,7 +290,7 @@ class Namespaces:
             namespace, path = child, rest
 
     def check_lock(self, namespace: Namespace, path: str = "") -> None:
-        """Raises Unavailable if a lock of the namespace or a parent applies to ``path``."""
+        """Raise Unavailable if an API lock on the namespace or an ancestor applies to ``path``."""
         locked = self.lock_above(namespace)
         if locked is not None and not f"{path}/".startswith(_UNLOCK):
             raise Unavailable(
@@ -292,11 +299,11 @@ class Namespaces:
             )
 
     def lock_above(self, namespace: Namespace) -> Namespace | None:
-        """The first locked namespace on the way from the root to ``namespace``, inclusive."""
-        return next((each for each in reversed(self.above(namespace)) if each.unlock_key), None)
+        """Return the outermost locked namespace among ``namespace`` and its ancestors, if any."""
+        return next((ancestor for ancestor in reversed(self.above(namespace)) if ancestor.unlock_key), None)
 
     async def tenant(self, namespace: Namespace) -> Tenant:
-        """The tenant of a namespace. It is loaded on first use. Raises NotFound."""
+        """Return the tenant of a namespace, loading it on first use. Raises NotFound."""
         if namespace.id == ROOT.id:
             return self.root
         opened = self._open.get(namespace.id)
@@ -309,15 +316,16 @@ class Namespaces:
         return await asyncio.shield(task)
 
     async def revocations(self, id_: str) -> Revocations | None:
-        """Those of the namespace with this id, unless it was deleted."""
+        """Return the ``Revocations`` of the namespace with this ID, or None if it was deleted."""
         namespace = self.live.get(id_)
         return (await self.tenant(namespace)).revocations if namespace else None
 
     def tenants(self) -> list[Tenant]:
-        """The tenants of the root namespace, and of those that were used since the unseal."""
+        """Return the tenants of the root namespace and of all namespaces used since the unseal."""
         return [self.root, *self._open.values()]
 
     async def _build(self, namespace: Namespace) -> Tenant:
+        """Create, open and cache the tenant of a namespace. Raises NotFound if it has been deleted."""
         if namespace.id not in self.live:
             raise NotFound("namespace not found")
         tenant = Tenant(self, namespace)
@@ -335,15 +343,17 @@ class Namespaces:
 
     async def create(self, view: View, parent: Tenant, name: str, metadata: dict[str, str],
                      uuid: str, id_: str = "") -> Namespace:  # fmt: skip
-        """Create a namespace, or return the one that a concurrent request has just created. Raises InvalidRequest if it
-        conflicts with a mount. ``id_`` is by default a new one."""
+        """Create a namespace, or return the one that a concurrent request has just created.
+
+        ``id_`` defaults to a new random ID. Raises InvalidRequest if the name conflicts with a mount.
+        """
         path = f"{parent.namespace.path}{name}/"
         self.unused = False  # before the commit, after which requests can name it
         view.delete(NO_NAMESPACES)
-        # this read makes one of two conflicting requests run again
+        # This read causes one of two conflicting requests to be retried.
         taken = {id_.lower() for folder in (NAMESPACES, deletions.FOLDER) for id_ in await view.list(folder)}
-        if (made := self._by_path.get(path) or (await self._coming(view)).get(path)) is not None:
-            return made
+        if (existing := self._by_path.get(path) or (await self._coming(view)).get(path)) is not None:
+            return existing
         if (mount := await parent.mounts.in_the_way(view, f"{name}/")) is not None:
             raise InvalidRequest(f"new namespace conflicts with existing mount: {mount.point}")
         while not id_ or id_.lower() in taken:
@@ -379,9 +389,9 @@ class Namespaces:
             return
         if self.below(namespace, deep=True) or any(map(namespace.holds, (await self._coming(view)).values())):
             raise InvalidRequest("unable to delete namespace containing child namespaces")
-        doomed = await self.change(view, namespace, tainted=True)
+        tainted = await self.change(view, namespace, tainted=True)
         await self.current.quotas.end_with(view, namespace.path)
-        on_commit(view, lambda: self._begin_deletion(doomed))
+        on_commit(view, lambda: self._begin_deletion(tainted))
 
     def _begin_deletion(self, namespace: Namespace) -> None:
         name = f"delete namespace {namespace.path}"
@@ -390,13 +400,14 @@ class Namespaces:
         self._deletions.begin(self._delete(namespace), name)
 
     async def _delete(self, namespace: Namespace) -> None:
+        """Revoke the leases of a tainted namespace, close it, and delete its data. Failures are logged."""
         try:
             await asyncio.gather(*filter(None, [self._opening.get(namespace.id)]), return_exceptions=True)
             opened = self._open.pop(namespace.id, None)
             tenant = opened or Tenant(self, namespace)
             try:
                 await (tenant.open() if opened is None else self.in_progress.ended(namespace.id))
-                # Its tokens are refused already, and are deleted with the rest of its data.
+                # Its tokens are already rejected, and are deleted with the rest of its data.
                 await tenant.revocations.revoke_prefix("", force=True, tokens=False)
                 await tenant.intents.forget_mount()
             finally:  # also if the server is being sealed
@@ -412,11 +423,13 @@ class Namespaces:
             _log.exception("deleting namespace %s failed; it will be retried after the next unseal", namespace.path)
 
     async def _remove(self, txn: Transaction, namespace: Namespace) -> None:
+        """Delete a namespace's record, and schedule the deletion of its data."""
         txn.delete(namespace.key)
         self.tokens.disabled.forget(txn, namespace)
-        for each in await self.deletions.all(txn):  # of disabled mounts, whose data is in the folder of the namespace
-            if each.folder.startswith(namespace.prefix):
-                self.deletions.delete(txn, each.id)
+        # those of disabled mounts, whose data is under the namespace's prefix
+        for deletion in await self.deletions.all(txn):
+            if deletion.folder.startswith(namespace.prefix):
+                self.deletions.delete(txn, deletion.id)
         self.deletions.add(txn, namespace.id, namespace.prefix, namespace.path, "namespace")
         txn.on_commit(lambda: self._by_path.pop(namespace.path))
 
@@ -428,15 +441,16 @@ class Namespaces:
             await tenant.close()
 
     async def _clear_cubbyholes(self, view: View, tokens: Sequence[TokenEntry]) -> None:
+        """Delete the cubbyholes of revoked tokens in all namespaces."""
         folders = [cubbyhole(token.key) for token in tokens]
         if self:
             for token in tokens:
                 visited = visits(token.key)
                 ids = await view.list(visited)
                 folders += [visited, *(f"{cubbyholes(self.live[id_])}{token.key}/" for id_ in ids if id_ in self.live)]
-        keys, slices = list[str](), Slices()
+        keys, yielder = list[str](), Slices()
         for folder in folders:
             keys += await leaves(view, folder, 0)
-            await slices.next()
+            await yielder.next()
         for key in keys:
             view.delete(key)

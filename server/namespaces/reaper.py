@@ -1,4 +1,4 @@
-"""Ends tokens, leases and everything else in all namespaces when its time is over."""
+"""Expires tokens, leases and all other time-limited objects, in all namespaces."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.namespaces")
 _INTERVAL = 1.0  # seconds
-_LOG_AGAIN = 300.0  # seconds before the same failure is logged again
-_AT_ONCE = 500  # entries that expire in one namespace before it is the next one's turn
+_LOG_AGAIN = 300.0  # before the same failure is logged again
+_AT_ONCE = 500  # entries expired in one namespace before moving on to the next
 
 
 class Reaper:
-    """Only works on the active node. ``task`` is None on a standby."""
+    """The background expiration loop. It runs only on the active node; ``task`` is None on a standby."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class Reaper:
         """``namespaces`` is a live view of all namespaces except the root, by ID."""
         self._store, self._clock, self._expiry_index = store, clock, expiry_index
         self._namespaces, self._open_tenant = namespaces, open_tenant
-        self._logged = "", 0.0  # why nothing could expire, and when that was logged
+        self._logged = "", 0.0  # the last error that blocked expiry, and when it was logged
         self.task: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
@@ -49,18 +49,24 @@ class Reaper:
                 pass
 
     async def reap(self, *, wait: bool = True) -> int:
-        """Expire due entries, up to some hundred in each namespace. Returns how many were started. Without ``wait``,
-        slow ones continue in the background."""
-        clock, begun, slices = self._clock, 0, Slices()
+        """Expire due entries, up to a few hundred per namespace, and return how many were started.
+
+        Without ``wait``, slow ones continue in the background.
+        """
+        clock, started, yielder = self._clock, 0, Slices()
         now = clock.time()
-        due = [each for each in self._namespaces.values() if self._expiry_index.may_have_due(each.prefix, now)]
+        due = [
+            candidate
+            for candidate in self._namespaces.values()
+            if self._expiry_index.may_have_due(candidate.prefix, now)
+        ]
         for namespace in (ROOT, *due):
-            await slices.next()
+            await yielder.next()
             try:
                 if namespace is not ROOT and not await self._expiry_index.has_due(self._store, namespace.prefix, now):
                     continue
                 tenant = await self._open_tenant(namespace)
-                begun += await tenant.expiry.reap(clock.time(), _AT_ONCE, wait=wait)
+                started += await tenant.expiry.reap(clock.time(), _AT_ONCE, wait=wait)
             except NotFound:  # deleted in the meantime
                 pass
             except (StoreError, Unavailable) as error:
@@ -70,4 +76,4 @@ class Reaper:
                     _log.warning("tokens and leases cannot expire now; this is retried: %s", error)
             except Exception:
                 _log.exception("expiry of tokens and leases failed; it will be retried")
-        return begun
+        return started

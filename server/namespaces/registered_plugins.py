@@ -1,4 +1,4 @@
-"""Engines for mounts whose type is a registered program."""
+"""Engines for mounts whose type is an external plugin from the catalog."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _log = logging.getLogger("caveau.server.node")
 
 
 class RegisteredPlugins:
-    """``directory``: where the programs of this node are."""
+    """Starts external plugins for mounts and database connections. ``directory`` holds this node's plugin binaries."""
 
     def __init__(self, config: ServerConfig) -> None:
         self.directory = PluginDirectory(
@@ -40,7 +40,7 @@ class RegisteredPlugins:
         self._config = config
         self._programs: ProcessPool | None = None
         if config.plugin_directory:
-            hide_memory()  # programs run as the same user
+            hide_memory()  # plugins run as the same user
 
     @property
     def programs(self) -> ProcessPool:
@@ -55,28 +55,29 @@ class RegisteredPlugins:
         return self._programs
 
     async def close(self) -> None:
-        """End all programs. The mounts that use them are closed."""
+        """Stop all plugin processes. The mounts that use them must already be closed."""
         if self._programs is not None:
             await self._programs.close()
 
     async def mount(self, entry: MountEntry, context: Context, prefix: str, view: ReadView) -> Mount:
-        """The mount for an entry. ``view`` is where its program is registered, ``prefix`` that of the storage keys."""
+        """Build the mount for an external plugin, with a failing placeholder engine if its binary is unavailable.
+
+        The catalog is read from ``view``. ``prefix`` is the mount's storage prefix.
+        """
         kind: Kind = "auth" if entry.table == "auth" else "secret"
-        listed = await catalog.find(view, kind, entry.type)
-        version = entry.plugin_version if listed is None or listed.pinned is None else listed.pinned
+        plugin = await catalog.find(view, kind, entry.type)
+        version = entry.plugin_version if plugin is None or plugin.pinned is None else plugin.pinned
         try:
-            if listed is None:
+            if plugin is None:
                 raise catalog.not_found(entry.type, version)
-            program, programs = await self._found(listed, version)
+            spec, pool = await self._found(plugin, version)
         except InvalidRequest as error:
             return Mount(entry, OutOfService(context, str(error)), prefix, version=version)
         from ...plugins.engine import PluginEngine, RevokeOnlyEngine
 
         denial = self._denial(context.namespace, entry.type)
-        engine = (
-            RevokeOnlyEngine(context, program, programs, denial) if denial else PluginEngine(context, program, programs)
-        )
-        return Mount(entry, engine, prefix, version=version, sha256=program.sha256)
+        engine = RevokeOnlyEngine(context, spec, pool, denial) if denial else PluginEngine(context, spec, pool)
+        return Mount(entry, engine, prefix, version=version, sha256=spec.sha256)
 
     def _denial(self, namespace: str, name: str) -> str:
         """Return why a namespace may not use the plugin ``name``, or "" if it may. A plugin runs as the server's user
@@ -93,26 +94,28 @@ class RegisteredPlugins:
     async def database(
         self, view: ReadView, namespace: str, name: str, version: str, *, new: bool
     ) -> tuple[PluginSpec, ProcessPool, str] | None:
-        """The program that manages databases, those that run, and why ``namespace`` may not use it ("" if it may). None
-        if no program is registered with this name.
+        """Return a database plugin's specification, the process pool, and why ``namespace`` may not use it ("" if it
+        may).
 
-        If the server has a plugin with the same name, it is None for connections without a version. ``new``: whether
-        the connection can still get one. Raises InvalidRequest."""
-        listed = await catalog.find(view, "database", name)
-        own = await asyncio.to_thread(plugins.find, "database", name)
+        Returns None if no such plugin is registered, or if a built-in plugin has the same name and the connection has
+        no version. ``new`` is whether the connection can still be assigned a version. Raises InvalidRequest.
+        """
+        plugin = await catalog.find(view, "database", name)
+        builtin = await asyncio.to_thread(plugins.find, "database", name)
         denial = self._denial(namespace, name)
         may_choose = new and not denial
-        if listed is None or (own is not None and (version == plugins.OWN_VERSION or not (version or may_choose))):
+        if plugin is None or (builtin is not None and (version == plugins.OWN_VERSION or not (version or may_choose))):
             return None
-        chosen = listed.choose("" if listed.pinned is not None else normalized(version))
-        return None if own is not None and not chosen else (*await self._found(listed, chosen), denial)
+        chosen = plugin.choose("" if plugin.pinned is not None else normalized(version))
+        return None if builtin is not None and not chosen else (*await self._found(plugin, chosen), denial)
 
-    async def _found(self, listed: catalog.Listed, version: str) -> tuple[PluginSpec, ProcessPool]:
-        return await asyncio.to_thread(lambda: (self.directory.program(listed, version), self.programs))
+    async def _found(self, plugin: catalog.Listed, version: str) -> tuple[PluginSpec, ProcessPool]:
+        """Locate a plugin's binary and load the process pool, in a thread because both may block."""
+        return await asyncio.to_thread(lambda: (self.directory.program(plugin, version), self.programs))
 
 
 class OutOfService(HostedEngine):
-    """Takes the place of a plugin whose program this node does not have. All requests fail, and leases are kept."""
+    """A placeholder for a plugin whose binary is missing on this node. All requests fail, and leases are kept."""
 
     def __init__(self, context: Context, problem: str) -> None:
         super().__init__(context)
@@ -135,6 +138,7 @@ class OutOfService(HostedEngine):
     @renew("secret")
     @revoke("secret")
     async def refuse(self, req: Request, lease: Lease, increment: int = 0) -> None:
+        """Fail a lease renewal or revocation with Unavailable."""
         raise self._error()
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:

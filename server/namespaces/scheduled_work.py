@@ -19,20 +19,22 @@ from ..mounts.mounts import stored_mounts
 if TYPE_CHECKING:
     from .tenant import Tenant
 
-_AGAIN_SECONDS = 3600.0  # work for a disabled mount that can be restored is tried again
+_AGAIN_SECONDS = 3600.0  # for jobs of a disabled mount that can still be restored
 
 KIND = "engine"
 """The kind of these entries in the expiry index."""
 
 
 def thing(uuid: str, id_: str) -> str:
-    """The id in the expiry index, for the ``id_`` that the engine has given."""
+    """Return the expiry index ID for the job ``id_`` of the mount with this UUID."""
     return f"{uuid}.{escape(id_)}"
 
 
 def not_before(when: float) -> float:
-    """Return the time for the index, which has a precision of milliseconds, so that the engine is not called before
-    ``when``. It would do nothing then, and would not be called again."""
+    """Round ``when`` up to the index's millisecond precision, so that the engine is never called early.
+
+    An engine that is called early does nothing, and would not be called again.
+    """
     return (ceil(when * 1000) + 0.5) / 1000
 
 
@@ -41,11 +43,11 @@ async def call(tenant: Tenant, due: Due) -> None:
     uuid, _, name = due.id.partition(".")
 
     async def work(txn: Transaction) -> None:
-        mount = next((each for each in tenant.router if each.entry.uuid == uuid), None)
+        mount = next((candidate for candidate in tenant.router if candidate.entry.uuid == uuid), None)
         txn.delete(due.key)
         if mount is not None:
             await mount.engine.due(PrefixView(txn, mount.prefix), unescape(name))
-        elif any(each.uuid == uuid for each in await stored_mounts(txn, tenant.namespace.prefix)):
+        elif any(candidate.uuid == uuid for candidate in await stored_mounts(txn, tenant.namespace.prefix)):
             raise CaveauError("the mount is not available")
         elif await tenant.namespaces.deletions.restorable(txn, uuid) is not None:
             tenant.expiry.add(txn, tenant.clock.time() + _AGAIN_SECONDS, due.kind, due.id)

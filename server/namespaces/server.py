@@ -51,7 +51,7 @@ class ServerHooks:
     delete_webhooks: Callable[[Namespace], Awaitable[None]]
     """Deletes the webhooks of a namespace that is being deleted."""
     request_client_certificates: Callable[[], None]
-    """Makes the listeners ask clients for TLS certificates."""
+    """Makes the listeners request TLS client certificates."""
     own_engines: Mapping[str, Callable[[Context], Engine]]
     """The factories of the engines that are part of the server, by type. All other types are plugins."""
 

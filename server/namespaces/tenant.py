@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _log = logging.getLogger("caveau.server.node")
-_COUNT_AFTER = 1.0  # seconds; there is other work to do directly after a namespace is opened
-_COUNT_AGAIN = 60.0  # seconds after a failure
+_COUNT_AFTER = 1.0  # because there is more urgent work right after a namespace is opened
+_COUNT_AGAIN = 60.0  # after a failure
 
 
 class Tenant:
@@ -71,8 +71,8 @@ class Tenant:
         self.expiry.register(POLICY_KIND, end=self.policies.expire)
         self.expiry.register(scheduled_work.KIND, job=partial(scheduled_work.call, self))
         self.expiry.register(deletions.KIND, job=namespaces.deletions.expire)
-        for kind, end in oidc.enders(self.router, self.expiry).items():
-            self.expiry.register(kind, end=end)
+        for kind, handler in oidc.enders(self.router, self.expiry).items():
+            self.expiry.register(kind, end=handler)
         self.leases = Leases(
             namespace,
             namespaces.leases[prefix],
@@ -97,8 +97,10 @@ class Tenant:
         )
         self.intents = Intents(self, namespaces.intent_holder)
         self.passwords = PasswordPolicies(prefix)
-        own = self.current.config.allows_server_credentials(namespace.path)
-        self.external_keys = ExternalKeys(prefix, Host(self.current.config.kms_libraries, server_credentials=own))
+        allows_credentials = self.current.config.allows_server_credentials(namespace.path)
+        self.external_keys = ExternalKeys(
+            prefix, Host(self.current.config.kms_libraries, server_credentials=allows_credentials)
+        )
         self.identity = IdentityStore(prefix, self.clock, self._entity_created)
         self.enforced = namespaces.mfa.enforced  # the MFA enforcements of all namespaces
         self._tasks = tasks.Group()
@@ -130,37 +132,37 @@ class Tenant:
         await self.mounts.ensure_defaults(txn)
 
     def running(self, start: str = "") -> list[asyncio.Task[Any]]:
-        """The unfinished work with names that start like this."""
+        """Return the unfinished background tasks whose names begin with ``start``."""
         return [task for task in self._tasks if task.get_name().startswith(start)]
 
     def begin(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """Run ``work`` in the background, until the namespace is closed."""
         return self._tasks.begin(work, name)
 
-    def tidy(self, what: Literal["tokens", "leases"]) -> bool:
-        """Remove in the background what deleted tokens have left behind, or repair inconsistent leases. Returns False
-        if this is already in progress."""
-        if self.running(name := f"tidy {what}"):
+    def tidy(self, target: Literal["tokens", "leases"]) -> bool:
+        """Start a background cleanup of leftover token data or inconsistent leases. Return False if one is running."""
+        if self.running(name := f"tidy {target}"):
             return False
-        self.begin(self._tidy(what), name)
+        self.begin(self._tidy(target), name)
         return True
 
-    async def _tidy(self, what: str) -> None:
+    async def _tidy(self, target: str) -> None:
         try:
-            if what == "leases":
-                done = f"{await self.revocations.tidy()} had no token"
+            if target == "leases":
+                summary = f"{await self.revocations.tidy()} had no token"
             else:
-                pointers, areas = await self.tokens.tidy(self.store, self.namespace)
-                done = f"removed {pointers} pointers and {areas} cubbyholes of deleted tokens"
-            _log.info("tidied %s: %s", what, done)
+                pointers, cubbyhole_count = await self.tokens.tidy(self.store, self.namespace)
+                summary = f"removed {pointers} pointers and {cubbyhole_count} cubbyholes of deleted tokens"
+            _log.info("tidied %s: %s", target, summary)
         except Exception:
-            _log.exception("tidying %s failed", what)
+            _log.exception("tidying %s failed", target)
 
     def storage(self, view: View, point: str) -> View:
+        """Return the part of ``view`` that holds the storage of the mount at ``point``."""
         return PrefixView(view, self.router[point].prefix)
 
     def ttls(self, point: str) -> tuple[int, int]:
-        """Default and maximum lease TTL of a mount, in seconds."""
+        """Return the default and maximum lease TTL of a mount, in seconds."""
         mount = self.router.get(point)
         config = mount.entry.config if mount else None
         maximum = (config.max_lease_ttl if config else 0) or int(self.current.config.max_lease_ttl)
@@ -168,20 +170,25 @@ class Tenant:
         return min(default, maximum), maximum
 
     async def acl(self, token: TokenEntry) -> ACL:
-        """A token's ACL, for paths in its namespace: see ``below``. Raises PermissionDenied if its entity, or the one
-        that has created it from a parent namespace, is disabled or gone."""
+        """Return a token's ACL, whose paths are relative to the token's namespace (see ``acl_path``).
+
+        Raises PermissionDenied if its entity, or the entity that created it from a parent namespace, is disabled or
+        deleted.
+        """
         if token.namespace != self.namespace.token_id:
             return await (await self.home(token)).acl(token)
         if token.creator is not None:
             id_, namespace = token.creator
-            above = await self.home(TokenEntry(namespace=namespace))
-            await above.enabled(id_)
+            creator_tenant = await self.home(TokenEntry(namespace=namespace))
+            await creator_tenant.enabled(id_)
         profile = await self.enabled(token.entity_id) if token.entity_id else None
         return await self.policies.acl(self.store, token.policies, profile)
 
     async def enabled(self, entity_id: str, view: ReadView | None = None) -> Profile:
-        """The profile of an entity, by default outside of transactions. Raises PermissionDenied if it is disabled or
-        gone."""
+        """Return the profile of an entity, read outside any transaction by default.
+
+        Raises PermissionDenied if the entity is disabled or deleted.
+        """
         profile = await self.identity.profile(self.store if view is None else view, entity_id)
         if profile is None or profile.entity.disabled:
             raise PermissionDenied
@@ -196,7 +203,7 @@ class Tenant:
     # Tokens
 
     async def home(self, token: TokenEntry) -> Tenant:
-        """The tenant of the token's namespace. Raises PermissionDenied or NotFound if it no longer exists."""
+        """Return the tenant of the token's namespace. Raises PermissionDenied or NotFound if it no longer exists."""
         return await self.namespaces.tenant(self.namespaces.of_token(token))
 
     def below(self, token: TokenEntry, path: str) -> str:
@@ -206,34 +213,36 @@ class Tenant:
         return self.namespace.path.removeprefix(self.namespaces.of_token(token).path) + path
 
     def reaches(self, token: TokenEntry) -> bool:
-        """Whether the token belongs to this namespace or a parent."""
+        """Return whether the token belongs to this namespace or an ancestor, so that it can be used here."""
         return token.namespace in ("", self.namespace.token_id) or self.namespaces.of_token(token).holds(self.namespace)
 
     def holds(self, token: TokenEntry) -> bool:
-        """Whether the token belongs to this namespace or one below it."""
+        """Return whether the token belongs to this namespace or a descendant."""
         return token.namespace == self.namespace.token_id or self.namespace.holds(self.namespaces.of_token(token))
 
     async def create_root_token(self, text: str = "") -> str:
-        """Like ``add_root_token``, in a transaction of its own."""
+        """Create a root token in a new transaction. See ``add_root_token``."""
         return await self.store.run(self.add_root_token, ATTEMPTS, text)
 
     async def add_root_token(self, txn: View, text: str = "") -> str:
-        """Create a token with the root policy that never expires. With a chosen ``text``, it looks like one that a root
-        token has created, as on dev servers."""
+        """Create a non-expiring token with the root policy, and return it.
+
+        With a custom token value in ``text``, as on dev servers, it appears to have been created by a root token.
+        """
         path, name = ("auth/token/create", "token") if text else (ROOT_PATH, "root")
         entry = TokenEntry(policies=("root",), path=path, creation_time=self.clock.time(), display_name=name)
         _, text = await self.tokens.create(txn, entry, text)
         return text
 
     async def own_token(self, name: str, seconds: int) -> str:
-        """A token with the root policy, for the server's own requests. It is not stored. The audit log has ``name``."""
+        """Create a root batch token for the server's internal requests. ``name`` appears in the audit log."""
         now = self.clock.time()
         return await self.text_of(
             TokenEntry("", ("root",), ROOT_PATH, now, display_name=name, creation_ttl=seconds, type="batch")
         )
 
     async def text_of(self, entry: TokenEntry) -> str:
-        """The text of a batch token, for the server's own requests. Nothing is stored."""
+        """Encode ``entry`` as a batch token for the server's internal requests. Nothing is stored."""
         _, text = await self.store.run(self.tokens.create, ATTEMPTS, entry)
         return text
 

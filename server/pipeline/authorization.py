@@ -120,9 +120,9 @@ async def filter_keys(req: CoreRequest, filter_path: str, response: Response) ->
     data = response.data
     if not isinstance(data, Mapping) or "keys" not in data:
         return
-    visible, slices = list[str](), Slices()
+    visible, yielder = list[str](), Slices()
     for key in req.permissions.visible(filter_path, req.acl_path, data["keys"]):
-        await slices.next()
+        await yielder.next()
         if not await _denied_by_canonical_path(req, fill_filter_path(filter_path, req.acl_path, key)):
             visible.append(key)
     if req.decision is not None and req.decision.filter_before_paging:

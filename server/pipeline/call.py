@@ -35,6 +35,7 @@ class _RoutedRequest(CoreRequest):
     __slots__ = ()
 
     def further(self) -> Caller:
+        """Return a ``Caller`` that makes subrequests within this request's mount."""
         return FurtherRequests(self, self.mount.point)
 
 

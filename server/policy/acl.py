@@ -31,29 +31,29 @@ _LISTED_ORDER: Final = ("create", "delete", "list", "read", "sudo", "update", "p
 
 @dataclass(frozen=True, slots=True)
 class Barred:
-    """A rule that does not apply, because a value of a template in it contains ``char``. ``path``: with the values."""
+    """A rule that is blocked because one of its template values contains ``char``. ``path`` is the rendered path."""
 
     policy: str
     rule: Rule
     path: str
     char: str
 
-    def told(self, whom: str = "") -> str:
-        """Why the rule does not apply, without the value."""
-        to = f" to {whom}" if whom else ""
+    def told(self, subject: str = "") -> str:
+        """Explain why the rule does not apply to ``subject``, without revealing the template value."""
+        suffix = f" to {subject}" if subject else ""
         return (
-            f'the rule "{self.rule.path}" of policy "{self.policy}" does not apply{to}, because the value of its'
+            f'the rule "{self.rule.path}" of policy "{self.policy}" does not apply{suffix}, because the value of its'
             f' template contains "{self.char}"'
         )
 
 
 class ACL:
-    """The rules of ``policies`` for a token. The policy ``root`` allows everything.
+    """The compiled rules of a token's ``policies``. The ``root`` policy allows everything.
 
-    ``now`` is in seconds since the epoch. Expired policies and rules are ignored. ``expires_at`` is the time when the
-    next one expires, and with it this ACL (None: never).
+    ``now`` is in seconds since the epoch. Expired policies and rules are ignored. ``expires_at`` is when the next one
+    expires, and with it this ACL (None for never).
 
-    ``barred`` has the rules that a value of a template would widen. They grant nothing, and the path that they mean is
+    ``blocked`` lists the rules that a template value would widen. They grant nothing, and their intended path is
     denied, because otherwise a restriction could be lost.
     """
 
@@ -72,25 +72,27 @@ class ACL:
                 if not self._lives(rule.expiration, now):
                     continue
                 if "{{" in rule.path:
-                    found = render_rule(rule.path, identity, slashes=policy.template_slashes,
+                    rendered = render_rule(rule.path, identity, slashes=policy.template_slashes,
                                         wildcards=policy.template_wildcards)  # fmt: skip
-                    path, char = found or (None, "")
+                    path, char = rendered or (None, "")
                     if path is not None and char:
                         self.barred.append(Barred(policy.name, rule, path, char))
-                        nothing = replace(rule, capabilities=frozenset({"deny"}))
+                        deny_rule = replace(rule, capabilities=frozenset({"deny"}))
                         prefix = rule.path.endswith("*")
-                        denied[path[:-1] if prefix else path, prefix] = Grant(path, ((policy.name, nothing),))
+                        denied[path[:-1] if prefix else path, prefix] = Grant(path, ((policy.name, deny_rule),))
                         continue
                 if path is not None:
                     rules.setdefault(path, []).append((policy.name, rule))
-        self._rules = PathRules({path: grant_for(path, tuple(found)) for path, found in rules.items()}, denied)
-        self._barred = PathRules({each.path: each for each in self.barred}) if self.barred else None
+        self._rules = PathRules(
+            {path: grant_for(path, tuple(path_rules)) for path, path_rules in rules.items()}, denied
+        )
+        self._barred = PathRules({blocked.path: blocked for blocked in self.barred}) if self.barred else None
         self._respelled = RespelledRules(self._rules)
         self._asked: dict[str, Grant | None] = {}
         self._listed: dict[str, Grant | None] = {}
 
     def _lives(self, until: float | None, now: float) -> bool:
-        """Whether something with this expiration is still valid. If so, ``expires_at`` is updated."""
+        """Return whether something that expires at ``until`` is still valid, and if so, update ``expires_at``."""
         if until is not None:
             if until <= now:
                 return False
@@ -100,10 +102,10 @@ class ACL:
     def allow(
         self, op: str, path: str, *, data: Mapping[str, Any] | None = None, wrap_ttl: float | None = None
     ) -> Decision:
-        """Whether ``op`` (create, read, update, patch, delete, list, scan) is allowed on ``path``.
+        """Decide whether ``op`` (create, read, update, patch, delete, list, scan) is allowed on ``path``.
 
-        ``data`` has the body and query parameters. ``wrap_ttl`` is the value of X-Vault-Wrap-TTL in seconds, or None
-        without this header. Paths for list and scan are folders; a missing trailing slash is added.
+        ``data`` holds the body and query parameters. ``wrap_ttl`` is the value of X-Vault-Wrap-TTL in seconds, or None
+        without that header. For list and scan, a missing trailing slash is added.
         """
         if self.is_root:
             return _ROOT
@@ -122,25 +124,25 @@ class ACL:
     def _judged(
         self, grant: Grant | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
     ) -> Decision:
-        """The decision of the rule in ``grant``."""
+        """Evaluate a request against the matching rule ``grant``, including its parameter and wrapping constraints."""
         decision = _NO_RULE if grant is None else grant.decisions.get(op, _UNKNOWN)
         if grant is None or not decision.allowed:
             return self._explained(decision, op, path)
-        if grant.conditional and (why := grant.objection(op, data or {}, wrap_ttl)):
-            return replace(decision, allowed=False, reason=why)
+        if grant.conditional and (reason := grant.objection(op, data or {}, wrap_ttl)):
+            return replace(decision, allowed=False, reason=reason)
         return decision
 
     def _explained(self, decision: Decision, op: str, path: str) -> Decision:
-        """Name the barred rule without which the operation is denied, if there is one."""
-        barred = self.barred_rule(op, path)
-        return decision if barred is None else replace(decision, reason=f"{decision.reason}; {barred.told()}")
+        """Add to a denial's reason the blocked rule that would have allowed the operation, if there is one."""
+        blocked = self.barred_rule(op, path)
+        return decision if blocked is None else replace(decision, reason=f"{decision.reason}; {blocked.told()}")
 
     def barred_rule(self, op: str, path: str) -> Barred | None:
-        """The barred rule that would allow ``op`` on ``path``."""
+        """Return the blocked rule that would allow ``op`` on ``path``, if any."""
         if self._barred is None:
             return None
-        found = self._barred.find_either(path + "/" if op in ("list", "scan") and path[-1:] != "/" else path)
-        return found if found is not None and op in found.rule.capabilities else None
+        blocked = self._barred.find_either(path + "/" if op in ("list", "scan") and path[-1:] != "/" else path)
+        return blocked if blocked is not None and op in blocked.rule.capabilities else None
 
     def decide(
         self,
@@ -152,8 +154,11 @@ class ACL:
         data: Mapping[str, Any] | None = None,
         wrap_ttl: float | None = None,
     ) -> Decision:
-        """Like ``allow``, for a request to ``route`` (None: there is none), which may need sudo, or be open to every
-        token that has no rule for it. ``path`` is canonical, and has ``names``: see ``ResolvedPath``."""
+        """Decide a request to ``route`` (None if there is none), like ``allow``.
+
+        The route may require sudo, or be open to every token that has no rule for it. ``path`` is canonical and
+        contains ``names``; see ``ResolvedPath``.
+        """
         if self.is_root:
             return _ROOT
         grant = self._grant(op, path, names)
@@ -165,9 +170,9 @@ class ACL:
                 if decision.allowed and similar is not None and specificity(similar.path) > specificity(decision.path):
                     grant, decision = similar, self._judged(similar, op, path, data, wrap_ttl)
         if grant is not None and decision.allowed and decision.conditional and data:
-            understood = _as_understood(grant.rule, data, route.params)
-            if understood != data and (why := grant.objection(op, understood, wrap_ttl)):
-                decision = replace(decision, allowed=False, reason=why)
+            normalized = _as_understood(grant.rule, data, route.params)
+            if normalized != data and (reason := grant.objection(op, normalized, wrap_ttl)):
+                decision = replace(decision, allowed=False, reason=reason)
         return _for_route(decision, route)
 
     def _similar_rules(self, op: str, path: str, names: Sequence[PathName]) -> Iterator[Grant | None]:
@@ -176,13 +181,13 @@ class ACL:
         An external plugin may ignore repeated slashes, and an LDAP directory ignores letter case even if the mount does
         not. Such a rule decides if it is more specific, but only about a request that is allowed by its own rule.
         """
-        if (usual := usual_slashes(path, folder=op in ("list", "scan"))) != path:
-            yield self._rules.find_either(usual)
+        if (normalized := usual_slashes(path, folder=op in ("list", "scan"))) != path:
+            yield self._rules.find_either(normalized)
         if any(name.case_sensitive for name in names):
             yield self._respelled.find(op, path, names)
 
     def decide_without_body(self, op: str, path: str, route: Route, names: Sequence[PathName] = ()) -> Decision:
-        """Like ``decide``, but before the parameters are known: whether the request is allowed with some of them."""
+        """Decide, before the parameters are known, whether the request could be allowed. See ``decide``."""
         if self.is_root:
             return _ROOT
         grant = self._grant(op, path, names)
@@ -190,28 +195,35 @@ class ACL:
         return _for_route(decision if decision.allowed else self._explained(decision, op, path), route)
 
     def always_allows(self, op: str, path: str) -> bool:
-        """Whether ``op`` is allowed on ``path`` with all parameters, and without approval by others."""
+        """Return whether ``op`` is allowed on ``path`` with any parameters, and without control group approval."""
         decision = self.allow(op, path)
         return decision.allowed and not decision.conditional and decision.control is None
 
     def sources(self, path: str) -> dict[str, list[str]]:
-        """The policies that contribute to the rule for ``path`` (as in ``Decision``), with their capabilities."""
+        """Return the capabilities that each policy contributes to the rule with this path (as in ``Decision.path``)."""
         grant = self._rules.at(path)
-        return {} if grant is None else {name: sorted(words) for name, words in sorted(grant.sources().items())}
+        return (
+            {}
+            if grant is None
+            else {name: sorted(capabilities) for name, capabilities in sorted(grant.sources().items())}
+        )
 
     def granted(self, op: str, path: str) -> dict[str, list[str]]:
         """Return the KV grants that apply to a request path, with their capabilities. See ``GrantsACL``."""
         return {}
 
     def names(self, path: str) -> bool:
-        """Whether a rule is for exactly this path, without a wildcard."""
+        """Return whether there is a rule for exactly this path, without a wildcard."""
         return path in self._rules.exact
 
     def is_uniform(self, folder: str) -> bool:
-        """Whether one decision holds for all paths that start with ``folder``."""
+        """Return whether the same rule applies to all paths that start with ``folder``."""
         return self.is_root or next(self._rules.for_some(folder), None) is None
 
     def _find(self, memo: dict[str, Grant | None], path: str) -> Grant | None:
+        """Look up the rule for ``path``, and cache it in ``memo``, which is the cache for either lists or other
+        operations.
+        """
         if memo is self._listed:
             grant = self._rules.find_either(path if path.endswith("/") else path + "/")
         else:
@@ -223,7 +235,9 @@ class ACL:
         return grant
 
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
-        """The sorted capabilities on ``path``: ``["root"]`` for a root token, and ``["deny"]`` if there are none."""
+        """Return the sorted capabilities on ``path``: ``["root"]`` for a root token, and ``["deny"]`` if there are
+        none.
+        """
         if self.is_root:
             return ["root"]
         is_directory = path[-1:] == "/"
@@ -237,18 +251,19 @@ class ACL:
         return sorted(capabilities - {"deny"}) or ["deny"]
 
     def may_subscribe(self, path: str, event_type: str, *, names: Sequence[PathName] = (), sudo: bool = False) -> bool:
-        """Whether the token may receive events of this type about ``path``. With ``sudo``, this requires that too.
+        """Return whether the token may receive events of this type for ``path``. With ``sudo``, it also needs sudo.
 
-        It may not if others would have to approve that it lists the path, or if the rule's filter hides it in lists.
-        As for a request, a rule for any spelling of the ``names`` in the path applies.
+        It may not if listing the path requires control group approval, or if the rule's list filter hides it. As for a
+        request, a rule for any spelling of the ``names`` in the path applies.
         """
         if self.is_root:
             return True
         grant = self._grant("read", path, names)
-        if grant is not None and "//" in path:  # a rule for the usual spelling also applies, as to requests
-            usual = self._rules.find(usual_slashes(path, folder=False))
-            if usual is not None and specificity(usual.path) > specificity(grant.path):
-                grant = usual
+        # as for requests, a rule for the path with normalized slashes also applies
+        if grant is not None and "//" in path:
+            normalized = self._rules.find(usual_slashes(path, folder=False))
+            if normalized is not None and specificity(normalized.path) > specificity(grant.path):
+                grant = normalized
         needed = {"list", "subscribe", "sudo"} if sudo else {"list", "subscribe"}
         if grant is None or not needed <= grant.rule.capabilities or not matches(event_type, grant.rule.event_types):
             return False
@@ -259,7 +274,7 @@ class ACL:
         return not template or self._visible(fill_filter_path(template, folder + slash, key))
 
     def grants_under(self, prefix: str) -> bool:
-        """Whether a rule grants anything on ``prefix`` or on a path below it.
+        """Return whether any rule grants a capability on ``prefix`` or on a path below it.
 
         Use this to decide whether to show a mount. A more specific deny rule may still override the rule.
         """
@@ -268,7 +283,7 @@ class ACL:
         return any(grant.grants_anything() for grant in self._rules.below(prefix))
 
     def visible(self, filter_path: str, path: str, keys: Iterable[str]) -> list[str]:
-        """The ``keys`` listed at ``path`` that pass ``filter_path`` of a rule (see ``Decision``).
+        """Return the ``keys`` listed at ``path`` that pass a rule's ``filter_path`` (see ``Decision``).
 
         A key that ends in a slash requires ``list`` on its path. Other keys require ``read``.
         """
@@ -276,6 +291,7 @@ class ACL:
         return [key for key in keys if self._visible(fill_filter_path(filter_path, folder, key))]
 
     def _visible(self, path: str) -> bool:
+        """Return whether a listed path is visible: a folder requires ``list``, and anything else ``read``."""
         if path.endswith("/"):
             needed, grant = "list", self._rules.find_either(path)
         else:
@@ -283,7 +299,7 @@ class ACL:
         return grant is not None and needed in grant.rule.capabilities
 
     def resultant(self) -> dict[str, Any]:
-        """The answer for ``sys/internal/ui/resultant-acl``. Like Vault's, it does not include paths with ``+``."""
+        """Return the response for ``sys/internal/ui/resultant-acl``. As in Vault, it omits paths with ``+``."""
         if self.is_root:
             return {"root": True}
         return {
@@ -294,22 +310,23 @@ class ACL:
 
 
 def _as_understood(rule: Rule, data: Mapping[str, Any], params: type[Params]) -> dict[str, Any]:
-    """Return the parameters as the engine understands them, so that ``rule`` can be applied to that form too.
+    """Return the parameters as the engine interprets them, so that ``rule`` can be applied to that form too.
 
-    A client may use an older name of a parameter, about which the rule says nothing. And a text with commas can be a
-    list, of which ``web-*`` must allow all items, and not only the first one.
+    A client may use a deprecated parameter name that the rule does not mention. A comma-separated string can also be a
+    list, of which ``web-*`` must allow every item, not only the first.
     """
-    understood, named = dict(data), rule.allowed.keys() | rule.denied.keys()
+    normalized, constrained = dict(data), rule.allowed.keys() | rule.denied.keys()
     for name, value in data.items():
-        present = params.present_name(name)
-        if present in data or present not in named or name in named:
-            present = name
-        del understood[name]
-        understood[present] = value if value in rule.allowed.get(present, ()) else params.split(name, value)
-    return understood
+        current_name = params.present_name(name)
+        if current_name in data or current_name not in constrained or name in constrained:
+            current_name = name
+        del normalized[name]
+        normalized[current_name] = value if value in rule.allowed.get(current_name, ()) else params.split(name, value)
+    return normalized
 
 
 def _for_route(decision: Decision, route: Route) -> Decision:
+    """Apply a route's ``any_token`` and ``sudo`` settings to a decision."""
     if route.any_token and not decision.path:  # there is no rule
         decision = replace(decision, allowed=True)
     if route.sudo and decision.allowed and not decision.sudo:
@@ -318,9 +335,12 @@ def _for_route(decision: Decision, route: Route) -> Decision:
 
 
 def _shown(rule: Rule) -> dict[str, Any]:
-    shown: dict[str, Any] = {"capabilities": [word for word in _LISTED_ORDER if word in rule.capabilities]}
+    """Format a rule for ``sys/internal/ui/resultant-acl``."""
+    data: dict[str, Any] = {
+        "capabilities": [capability for capability in _LISTED_ORDER if capability in rule.capabilities]
+    }
     if "deny" in rule.capabilities:
-        return shown
+        return data
     fields = {
         "allowed_parameters": {name: list(values) for name, values in rule.allowed.items()},
         "denied_parameters": {name: list(values) for name, values in rule.denied.items()},
@@ -328,4 +348,4 @@ def _shown(rule: Rule) -> dict[str, Any]:
         "min_wrapping_ttl": int(rule.min_wrapping_ttl),
         "max_wrapping_ttl": int(rule.max_wrapping_ttl),
     }
-    return shown | {name: value for name, value in fields.items() if value}
+    return data | {name: value for name, value in fields.items() if value}

@@ -1,4 +1,4 @@
-"""``control_group`` in a rule: which approvals a request needs before it is executed."""
+"""Parses the ``control_group`` block of a rule, which lists the approvals that a request needs."""
 
 from __future__ import annotations
 
@@ -37,12 +37,13 @@ class Control:
     ttl: float = 0.0
 
     def of(self, *, sudo: bool) -> tuple[Factor, ...]:
+        """Return the required factors, including those for sudo if ``sudo`` is set."""
         return (
             (*self.factors, *(factor for factor in self.sudo if factor not in self.factors)) if sudo else self.factors
         )
 
     def lacks(self, approved: tuple[Factor, ...], *, sudo: bool = False) -> tuple[Factor, ...]:
-        """The factors of a request of which only those in ``approved`` are satisfied; empty if it may go on."""
+        """Return all required factors if any of them is missing from ``approved``, otherwise an empty tuple."""
         factors = self.of(sudo=sudo)
         return () if set(factors) <= set(approved) else factors
 
@@ -57,8 +58,8 @@ def parse_control_groups(rule: Block, capabilities: frozenset[str]) -> tuple[tup
         _check_keys(group, _OF_GROUP)
         ttl = group.last("ttl", _seconds, ttl)
         before = len(factors)
-        for (name,), factor, at in group.blocks("factor", 1):
-            factors.append(_factor(name, factor, at, capabilities))
+        for (name,), factor, factor_line in group.blocks("factor", 1):
+            factors.append(_factor(name, factor, factor_line, capabilities))
         if len(factors) == before:
             raise HclError("control_group has no factor", line)
     return tuple(factors), ttl
@@ -67,25 +68,27 @@ def parse_control_groups(rule: Block, capabilities: frozenset[str]) -> tuple[tup
 def _factor(name: str, block: Block, line: int, capabilities: frozenset[str]) -> Factor:
     _check_keys(block, _OF_FACTOR)
     controlled = frozenset(word for item in block.all("controlled_capabilities") for word in _words(item))
-    if wrong := controlled - capabilities:
-        raise HclError(f'factor "{name}": controlled capability "{min(wrong)}" is not a capability of the rule', line)
+    if unknown := controlled - capabilities:
+        raise HclError(f'factor "{name}": controlled capability "{min(unknown)}" is not a capability of the rule', line)
     identities = list(block.blocks("identity"))
     if len(identities) != 1:
         raise HclError(f'factor "{name}" requires one identity block', line)
-    _, identity, at = identities[0]
+    _, identity, identity_line = identities[0]
     _check_keys(identity, _OF_IDENTITY)
     ids = frozenset(word for item in identity.all("group_ids") for word in _words(item))
     names = frozenset(word.lower() for item in identity.all("group_names") for word in _words(item))
     if not ids and not names:
-        raise HclError(f'factor "{name}" has no groups', at)
+        raise HclError(f'factor "{name}" has no groups', identity_line)
     approvals, ttl = identity.last("approvals", _count, 1), identity.last("ttl", _seconds, 0.0)
-    own = identity.last("self_authorization", parse_bool, False)
-    return Factor(name, tuple(sorted(controlled)), tuple(sorted(ids)), tuple(sorted(names)), approvals, ttl, own)
+    self_authorization = identity.last("self_authorization", parse_bool, False)
+    return Factor(
+        name, tuple(sorted(controlled)), tuple(sorted(ids)), tuple(sorted(names)), approvals, ttl, self_authorization
+    )
 
 
-def _check_keys(block: Block, known: frozenset[str]) -> None:
+def _check_keys(block: Block, valid_keys: frozenset[str]) -> None:
     for item in block.items:
-        if item.key not in known:
+        if item.key not in valid_keys:
             raise HclError(f'invalid key "{item.key}" in control_group', item.line)
 
 

@@ -52,9 +52,9 @@ class Grant:
         self.rules = rules
 
     def grants_anything(self) -> bool:
-        """Whether any operation is allowed. This does not merge the rules."""
-        found = {capability for _, rule in self.rules for capability in rule.capabilities}
-        return bool(found) and "deny" not in found
+        """Return whether any operation is allowed, without merging the rules."""
+        capabilities = {capability for _, rule in self.rules for capability in rule.capabilities}
+        return bool(capabilities) and "deny" not in capabilities
 
     @cached_property
     def rule(self) -> Rule:
@@ -62,7 +62,7 @@ class Grant:
 
     @cached_property
     def conditional(self) -> bool:
-        """Whether ``objection`` may have one."""
+        """Whether the rule constrains parameters, response wrapping or pagination. See ``denial_reason``."""
         rule = self.rule
         return bool(
             rule.allowed or rule.denied or rule.required or rule.min_wrapping_ttl or rule.max_wrapping_ttl
@@ -75,7 +75,7 @@ class Grant:
         return {operation: self._decision(operation) for operation in OPERATIONS}
 
     def _decision(self, operation: str) -> Decision:
-        rule, lists = self.rule, operation in ("list", "scan")
+        rule, is_listing = self.rule, operation in ("list", "scan")
         allowed = operation in rule.capabilities
         decisive, sources = operation if allowed else "deny", self.sources()
         return Decision(
@@ -83,23 +83,26 @@ class Grant:
             conditional=self.conditional,
             sudo="sudo" in rule.capabilities,
             path=self.path,
-            policies=tuple(name for name, words in sources.items() if decisive in words) or tuple(sources),
+            policies=tuple(name for name, capabilities in sources.items() if decisive in capabilities)
+            or tuple(sources),
             reason="" if allowed else f"the rule does not grant {operation}",
-            pagination_limit=rule.pagination_limit if lists else 0,
-            filter_path=rule.filter_path if lists else "",
+            pagination_limit=rule.pagination_limit if is_listing else 0,
+            filter_path=rule.filter_path if is_listing else "",
             control=_control(rule, operation) if allowed else None,
         )
 
     def sources(self) -> dict[str, set[str]]:
-        """The capabilities that each policy contributes."""
-        found: dict[str, set[str]] = {}
+        """Return the capabilities that each policy contributes."""
+        by_policy: dict[str, set[str]] = {}
         for policy, rule in self.rules:
-            found.setdefault(policy, set()).update(rule.capabilities)
-        return found
+            by_policy.setdefault(policy, set()).update(rule.capabilities)
+        return by_policy
 
     def objection(self, operation: str, data: Mapping[str, Any], wrap_ttl: float | None) -> str:
-        """Why a granted operation is denied because of its parameters or wrapping; ``""`` if it is not. Never contains
-        values from ``data``."""
+        """Return why a granted operation is denied because of its parameters or wrapping, or an empty string.
+
+        The reason never contains values from ``data``.
+        """
         if self.rule.max_wrapping_ttl and (wrap_ttl is None or wrap_ttl > self.rule.max_wrapping_ttl):
             return "the response must be wrapped, for no longer than the rule's max_wrapping_ttl"
         if self.rule.min_wrapping_ttl and (wrap_ttl is None or wrap_ttl < self.rule.min_wrapping_ttl):
@@ -111,6 +114,9 @@ class Grant:
         return ""
 
     def _parameters(self, data: Mapping[str, Any]) -> str:
+        """Check ``data`` against the required, denied and allowed parameters. Return the violation, or an empty
+        string.
+        """
         for name in self.rule.required:
             if name.lower() not in data:
                 return f"parameter {name} is required"
@@ -130,9 +136,10 @@ class Grant:
                 return f"parameter {name.lower()} is not allowed"
         return ""
 
-    def _limit(self, asked: object) -> str:
+    def _limit(self, requested: object) -> str:
+        """Check a requested list limit against ``pagination_limit``. Return the violation, or an empty string."""
         try:
-            limit = INT.parse(asked or 0)
+            limit = INT.parse(requested or 0)
         except ValueError:
             return ""  # the route reports this error
         return "" if 0 <= limit <= self.rule.pagination_limit else "limit is above the rule's pagination_limit"
@@ -142,10 +149,10 @@ _shared: WeakValueDictionary[tuple[object, ...], Grant] = WeakValueDictionary()
 
 
 def grant_for(path: str, rules: tuple[tuple[str, Rule], ...]) -> Grant:
-    """The grant for ``path`` and its ``rules``.
+    """Return the shared ``MergedRule`` for ``path`` and its ``rules``.
 
-    The ACLs of many entities have most of their paths in common, so equal grants are shared. They are found by the
-    identities of their rules. A grant keeps references to its rules, so that no other object can get the same identity.
+    The ACLs of many entities have most paths in common, so equal instances are interned, keyed by the ``id`` of their
+    rules. Each instance references its rules, so that no other object can reuse those IDs.
     """
     key = (path, *[part for name, rule in rules for part in (name, id(rule))])
     grant = _shared.get(key)
@@ -155,9 +162,10 @@ def grant_for(path: str, rules: tuple[tuple[str, Rule], ...]) -> Grant:
 
 
 def _merged(rules: Sequence[Rule]) -> Rule:
-    """A rule with the effect of all these for the same path. Capabilities accumulate, but deny overrides all others. Of
-    two limits, the smaller one applies."""
-    capabilities = frozenset(word for rule in rules for word in rule.capabilities)
+    """Merge rules for the same path. Capabilities accumulate, deny overrides all others, and the lowest limit
+    applies.
+    """
+    capabilities = frozenset(capability for rule in rules for capability in rule.capabilities)
     return replace(
         rules[0],
         capabilities=capabilities if capabilities and "deny" not in capabilities else frozenset({"deny"}),
@@ -170,28 +178,31 @@ def _merged(rules: Sequence[Rule]) -> Rule:
         filter_path=next((rule.filter_path for rule in rules if rule.filter_path), ""),
         factors=tuple(dict.fromkeys(factor for rule in rules for factor in rule.factors)),
         control_ttl=lesser(*(rule.control_ttl for rule in rules)),
-        event_types=tuple(each for rule in rules if "subscribe" in rule.capabilities for each in rule.event_types),
+        event_types=tuple(
+            event_type for rule in rules if "subscribe" in rule.capabilities for event_type in rule.event_types
+        ),
     )
 
 
-def _merged_parameters(given: Iterable[Parameters]) -> Parameters:
-    """An empty list of values allows any value, and overrides other lists."""
-    found: dict[str, tuple[Pattern, ...]] = {}
-    for parameters in given:
+def _merged_parameters(constraints: Iterable[Parameters]) -> Parameters:
+    """Merge parameter constraints. An empty list of values means any value, and overrides other lists."""
+    merged: dict[str, tuple[Pattern, ...]] = {}
+    for parameters in constraints:
         for name, values in parameters.items():
-            known = found.get(name)
-            found[name] = values if known is None else (*known, *values) if known and values else ()
-    return found
+            previous = merged.get(name)
+            merged[name] = values if previous is None else (*previous, *values) if previous and values else ()
+    return merged
 
 
 def _control(rule: Rule, operation: str) -> Control | None:
-    factors = tuple(each for each in rule.factors if not each.capabilities or operation in each.capabilities)
-    sudo = tuple(each for each in rule.factors if "sudo" in each.capabilities)
+    """Return the control group requirements of a rule for an operation, or None."""
+    factors = tuple(factor for factor in rule.factors if not factor.capabilities or operation in factor.capabilities)
+    sudo = tuple(factor for factor in rule.factors if "sudo" in factor.capabilities)
     return Control(factors, sudo, rule.control_ttl) if factors or sudo else None
 
 
 def _allowed(value: object, patterns: tuple[Pattern, ...]) -> bool:
-    """Whether a value, or each item of a list, is one of these. No patterns allow everything."""
+    """Return whether a value, or every item of a list, matches a pattern. An empty tuple allows everything."""
     if _listed(value, patterns):
         return True
     items = _items(value)
@@ -199,15 +210,16 @@ def _allowed(value: object, patterns: tuple[Pattern, ...]) -> bool:
 
 
 def _denied(value: object, patterns: tuple[Pattern, ...]) -> bool:
-    """Whether a value, or any item of a list, is one of these. No patterns deny everything.
+    """Return whether a value, or any item of a list, matches a pattern. An empty tuple denies everything.
 
-    Clients can write many values in several ways. This ignores letter case and spaces around a text, because names such
-    as those of policies do. Numbers and booleans can also be sent as text.
+    Clients can spell many values in several ways. Letter case and surrounding spaces are ignored, as they are in policy
+    names. Numbers and booleans can also be sent as strings.
     """
-    return not patterns or any(_same(each, pattern) for each in (value, *_items(value)) for pattern in patterns)
+    return not patterns or any(_same(item, pattern) for item in (value, *_items(value)) for pattern in patterns)
 
 
 def _same(value: Any, pattern: Any) -> bool:
+    """Match a value against a pattern, ignoring case, surrounding spaces and the spelling of booleans."""
     if isinstance(value, bool) or isinstance(pattern, bool):
         try:
             return parse_bool(value) is parse_bool(pattern)
@@ -221,17 +233,19 @@ def _plain(value: Any) -> Any:
 
 
 def _items(value: object) -> list[Any]:
-    """The items of a list. Clients can also send it as text with commas."""
+    """Return the items of a list or of a comma-separated string."""
     if isinstance(value, str):
         return [item.strip() for item in value.split(",")] if value else []
     return value if isinstance(value, list) else []
 
 
 def _listed(value: object, patterns: tuple[Pattern, ...]) -> bool:
+    """Return whether ``value`` matches one of ``patterns``, or there are no patterns."""
     return not patterns or any(_matches(value, pattern) for pattern in patterns)
 
 
 def _matches(value: object, pattern: Pattern) -> bool:
+    """Match a value against a pattern, in which a leading or trailing ``*`` is a wildcard."""
     if isinstance(value, str) and isinstance(pattern, str):
         if len(pattern) < 2:
             return value == pattern
@@ -246,7 +260,7 @@ def _matches(value: object, pattern: Pattern) -> bool:
 
 
 def _equal(value: object, pattern: Pattern) -> bool:
-    """Deep equality, except that numbers are never equal. This is the same in Vault, which compares Go types."""
+    """Compare deeply, except that numbers are never equal, as in Vault, which compares Go types."""
     if isinstance(value, str | bool):
         return type(value) is type(pattern) and value == pattern
     if isinstance(value, list) and isinstance(pattern, list):

@@ -170,6 +170,7 @@ class GrantsACL(ACL):
         self._combined: dict[tuple[object, ...], Grant] = {}
 
     def _target(self, path: str, *, listing: bool = False) -> _Target | None:
+        """Split a path into mount, endpoint and secret name. Return None if no grant can apply to it."""
         match = self._router.match(path + "/" if listing and path[-1:] != "/" else path)
         if match is None or not (holders := self._by_mount.get(match[0].entry.uuid)):
             return None
@@ -180,6 +181,7 @@ class GrantsACL(ACL):
         return None
 
     def _grant(self, op: str, path: str, names: Sequence[PathName] = ()) -> Grant | None:
+        """Find the policy rule for a path, and merge in the KV grants if the rule neither grants ``op`` nor denies."""
         policy = super()._grant(op, path, names)
         if policy is not None and not policy.rule.capabilities.isdisjoint((op, "deny")):
             return policy
@@ -196,19 +198,29 @@ class GrantsACL(ACL):
 
     def granted(self, op: str, path: str) -> dict[str, list[str]]:
         target = self._target(path, listing=op in _LISTINGS)
-        return {each.source: sorted(each.capabilities) for each in _contributions(target)} if target else {}
+        return (
+            {contribution.source: sorted(contribution.capabilities) for contribution in _contributions(target)}
+            if target
+            else {}
+        )
 
     def _added(self, path: str) -> set[str]:
         """Return the capabilities that grants give on a path, regardless of policies."""
         target = self._target(path)
-        return {word for each in _contributions(target) for word in each.capabilities} if target else set()
+        return (
+            {capability for contribution in _contributions(target) for capability in contribution.capabilities}
+            if target
+            else set()
+        )
 
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
         if names:  # KV paths have none, so only policies apply
             return super().capabilities(path, names)
         policy = super()._grant("list" if path[-1:] == "/" else "read", path)
-        words = _NONE if policy is None else policy.rule.capabilities
-        return ["deny"] if "deny" in words else sorted(words | self._added(path)) or ["deny"]
+        policy_capabilities = _NONE if policy is None else policy.rule.capabilities
+        return (
+            ["deny"] if "deny" in policy_capabilities else sorted(policy_capabilities | self._added(path)) or ["deny"]
+        )
 
     def _visible(self, path: str) -> bool:
         if super()._visible(path):
@@ -218,7 +230,7 @@ class GrantsACL(ACL):
             return False
         # detailed-metadata/ shows what metadata/ has, so a deny for either path hides the key.
         paths = {path, f"{target.point}metadata/{target.name}"} if target.endpoint == "detailed-metadata/" else {path}
-        return all(("list" if path.endswith("/") else "read") in self.capabilities(each) for each in paths)
+        return all(("list" if path.endswith("/") else "read") in self.capabilities(candidate) for candidate in paths)
 
     def is_uniform(self, folder: str) -> bool:
         if not super().is_uniform(folder):
@@ -257,9 +269,9 @@ class GrantsACL(ACL):
                     if self._added(point + endpoint + parent) == _LIST:
                         exact.setdefault(point + endpoint + parent, {})
         for rules in (exact, globs):
-            for path, shown in rules.items():
-                if not shown or self._added(path):
-                    shown["capabilities"] = self.capabilities(path)
+            for path, rule in rules.items():
+                if not rule or self._added(path):
+                    rule["capabilities"] = self.capabilities(path)
         return result
 
 
@@ -301,7 +313,9 @@ def _shows_all_keys(target: _Target) -> bool:
 def _combine(policy: Grant | None, contributions: Sequence[_Contribution], *, filtered: bool) -> Grant:
     """Merge grants into the matching policy rule. They have no settings that could relax its restrictions."""
     rule = replace(_EMPTY_RULE, filter_path=_ONLY_VISIBLE_KEYS if filtered else "")
-    added = tuple((each.source, replace(rule, capabilities=each.capabilities)) for each in contributions)
+    added = tuple(
+        (contribution.source, replace(rule, capabilities=contribution.capabilities)) for contribution in contributions
+    )
     if policy is None:
         return Grant(contributions[0].rule_path, added)
     return Grant(policy.path, policy.rules + added)

@@ -43,8 +43,11 @@ Parameters: TypeAlias = Mapping[str, tuple[Pattern, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A ``path`` stanza. Times are in seconds. For wrapping TTLs and limits, 0 means none. ``event_types`` are patterns
-    of the events to which one may subscribe. ``mfa_methods``: whether it names any. They are not enforced."""
+    """A ``path`` stanza. Times are in seconds. For wrapping TTLs and limits, 0 means none.
+
+    ``event_types`` are the patterns of events to which a token may subscribe. ``mfa_methods`` is whether the stanza
+    names any; they are not enforced.
+    """
 
     path: str
     capabilities: frozenset[str]
@@ -96,6 +99,7 @@ def parse_policy(
 
 
 def _rules(text: str) -> tuple[tuple[Rule, ...], tuple[str, ...]]:
+    """Parse a policy's text into rules and warnings. Raises HclError."""
     document = hcl.parse(text)
     json = hcl.is_json(text)
     rules: list[Rule] = []
@@ -113,10 +117,11 @@ def _rules(text: str) -> tuple[tuple[Rule, ...], tuple[str, ...]]:
 
 
 _rules_of_short = lru_cache(32)(_rules)
-"""Remembers what it has parsed, because every namespace begins with the same policies."""
+"""Cached, because every namespace starts with the same policies."""
 
 
 def _stanzas(document: Block, json: bool) -> Iterable[tuple[str, Block, int]]:
+    """Yield the path, block and line number of each ``path`` stanza."""
     if json:
         for (path,), block, line in document.blocks("path", 1):
             yield path, block, line
@@ -168,7 +173,7 @@ class _Stanza:
             line=self.line,
             factors=factors,
             control_ttl=control_ttl,
-            event_types=tuple(str(each) for each in self.listed(block, "subscribe_event_types", (str,))),
+            event_types=tuple(str(event_type) for event_type in self.listed(block, "subscribe_event_types", (str,))),
             mfa_methods=any(item.value for item in block.all("mfa_methods")),
         )
         if rule.filter_path and "list" not in rule.capabilities:
@@ -190,7 +195,7 @@ class _Stanza:
             self.warn("'+' is only a wildcard as a whole segment: here it is a literal character", self.line)
 
     def listed(self, block: Block, key: str, types: tuple[type, ...]) -> Iterable[object]:
-        """The values of all lists for ``key``, in order. Booleans in JSON lists are ignored."""
+        """Yield the values of all lists for ``key``, in order. Booleans in JSON lists are ignored."""
         for item in block.all(key):
             for value in _list(item):
                 if isinstance(value, bool) and self.json:
@@ -200,35 +205,38 @@ class _Stanza:
                 yield value
 
     def capabilities(self, block: Block) -> frozenset[str]:
+        """Parse the ``policy`` shorthand and the ``capabilities`` lists. ``deny`` overrides all others."""
         shorthand = block.last("policy", _text, "")
         if shorthand not in _SHORTHAND:
             raise HclError(f'invalid policy "{shorthand}"', self.line)
-        found = set(_SHORTHAND[shorthand])
-        if "deny" in found:
+        capabilities = set(_SHORTHAND[shorthand])
+        if "deny" in capabilities:
             return frozenset({"deny"})
-        for word in self.listed(block, "capabilities", (str, int)):
-            if word == "deny":
+        for capability in self.listed(block, "capabilities", (str, int)):
+            if capability == "deny":
                 return frozenset({"deny"})
-            if word not in CAPABILITIES:
-                raise HclError(f'invalid capability "{word}"', self.line)
-            found.add(str(word))
-        return frozenset(found)
+            if capability not in CAPABILITIES:
+                raise HclError(f'invalid capability "{capability}"', self.line)
+            capabilities.add(str(capability))
+        return frozenset(capabilities)
 
     def parameters(self, block: Block, key: str) -> Parameters:
-        found: dict[str, tuple[Pattern, ...]] = {}
+        """Parse ``allowed_parameters`` or ``denied_parameters`` into patterns by lowercase parameter name."""
+        parameters: dict[str, tuple[Pattern, ...]] = {}
         for item in block.all(key):
             if not isinstance(item.value, Block) or item.labels:
                 raise HclError(f"{key} must be a map from parameter names to lists of values", item.line)
             for entry in item.value.items:
                 values = self.patterns(key, entry)
-                found[entry.key.lower()] = (*found.get(entry.key.lower(), ()), *values)
-        if key == "denied_parameters" and found.get("*"):
+                parameters[entry.key.lower()] = (*parameters.get(entry.key.lower(), ()), *values)
+        if key == "denied_parameters" and parameters.get("*"):
             self.warn('denied_parameters "*" denies all parameters: its values are ignored', self.line)
-        elif found.get("*"):
+        elif parameters.get("*"):
             self.warn('allowed_parameters "*" allows all other parameters: its values are ignored', self.line)
-        return found
+        return parameters
 
     def patterns(self, key: str, entry: Item) -> list[Pattern]:
+        """Parse the values of one parameter, and warn about those that will not match as intended."""
         if isinstance(entry.value, Block) and not entry.labels and not self.json:
             values: list[hcl.Value] = [entry.value]
         else:
@@ -261,7 +269,7 @@ _LISTS: Final = frozenset(
 
 
 def _list(item: Item) -> list[hcl.Value]:
-    """The list of an item. ``{}`` is an empty list."""
+    """Return an item's value as a list. ``{}`` counts as an empty list. Raises HclError otherwise."""
     if isinstance(item.value, list):
         return item.value
     if isinstance(item.value, Block) and not item.value.items and not item.labels:
@@ -288,6 +296,7 @@ def _seconds(value: object) -> float:
 
 
 def _whole(value: object) -> int:
+    """Parse an integer, which may be a decimal, octal or hexadecimal string. Raises ValueError."""
     if isinstance(value, str) and re.fullmatch(r"[+-]?(0[xX][0-9a-fA-F]{1,15}|[0-9]{1,18})", value):
         digits = value.lstrip("+-").lower()
         base = 16 if digits.startswith("0x") else 8 if digits.startswith("0") else 10

@@ -52,7 +52,7 @@ def parse_password_policy(text: str) -> PasswordPolicy:
     try:
         block = parse(text)
         lengths = [item.value for item in block.all("length")]
-        rules = tuple(_rule(*found) for found in block.blocks("rule", 1))
+        rules = tuple(_rule(*rule_block) for rule_block in block.blocks("rule", 1))
     except HclError as error:
         raise MultipleErrors(f"invalid password policy: {error}") from None
     length = lengths[-1] if lengths else 0
@@ -97,7 +97,7 @@ class PasswordPolicies:
         return await view.list(self._prefix)
 
     async def text(self, view: ReadView, name: str) -> str:
-        """The original text of a policy. Raises NotFound."""
+        """Return the original text of a policy. Raises NotFound."""
         raw = await view.get(self._prefix + name)
         if raw is None:
             raise NotFound(MultipleErrors("policy does not exist").args[0])
@@ -105,7 +105,7 @@ class PasswordPolicies:
         return text
 
     async def source(self, view: ReadView, name: str) -> str:
-        """The source of entropy that the author of a policy has named. There is only one here."""
+        """Return the entropy source named in a policy. It is only stored: Caveau has a single source."""
         return (await view.get(self._sources + name) or b"").decode()
 
     def put(self, view: View, name: str, text: str, source: str = "") -> None:

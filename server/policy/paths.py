@@ -34,8 +34,11 @@ class PathRules(Generic[T]):
     """Values by rule path. After construction, a lookup takes time proportional to the length of the path."""
 
     def __init__(self, rules: dict[str, T], literal: Mapping[tuple[str, bool], T] = MappingProxyType({})) -> None:
-        """``literal`` has values for paths whose ``+`` and ``*`` are no wildcards, each with whether it is a prefix. If
-        there is also a rule for such a path, that counts."""
+        """Index ``rules`` by path pattern.
+
+        ``literal`` holds values for paths in which ``+`` and ``*`` are not wildcards, keyed by path and whether it is a
+        prefix. An entry of ``rules`` for the same path takes precedence.
+        """
         self.exact: dict[str, T] = {}
         self.prefixes: dict[str, T] = {}
         self.wild: dict[str, T] = {}
@@ -55,22 +58,22 @@ class PathRules(Generic[T]):
         self._prefix_order: list[str] = []
 
     def at(self, rule: str) -> T | None:
-        """The value for exactly this rule path."""
+        """Return the value for exactly this rule path, without pattern matching."""
         if rule in self.wild:
             return self.wild[rule]
         return self.prefixes.get(rule[:-1]) if rule.endswith("*") else self.exact.get(rule)
 
     def find(self, path: str) -> T | None:
-        """The value of the rule for ``path``. Leading slashes are ignored."""
+        """Return the value of the rule that matches ``path``. Leading slashes are ignored."""
         path = path.lstrip("/")
         value = self.exact.get(path)
         return self._match(path) if value is None else value
 
     def find_either(self, path: str) -> T | None:
-        """Like ``find``. If ``path`` ends in a slash, rules for the path without it also apply.
+        """Find the rule for ``path``. If it ends in a slash, rules for the path without the slash also apply.
 
-        Exact rules for both forms have precedence over patterns, and that for the form with the slash over the other.
-        So ``a/+`` and ``a/b/*`` both count more than ``a/*`` when somebody lists ``a/b/``.
+        Exact rules for either form take precedence over patterns, and the one with the slash comes first. So ``a/+``
+        and ``a/b/*`` both take precedence over ``a/*`` when listing ``a/b/``.
         """
         path = path.lstrip("/")
         if not path.endswith("/"):
@@ -82,7 +85,7 @@ class PathRules(Generic[T]):
         return self._match(path, bare)
 
     def below(self, prefix: str) -> Iterator[T]:
-        """The values of all rules that can match a path starting with ``prefix``."""
+        """Yield the values of all rules that can match a path starting with ``prefix``."""
         prefix = prefix.lstrip("/")
         for length in self._lengths:
             if length <= len(prefix) and (value := self.prefixes.get(prefix[:length])) is not None:
@@ -90,7 +93,7 @@ class PathRules(Generic[T]):
         yield from self.for_some(prefix)
 
     def for_some(self, prefix: str) -> Iterator[T]:
-        """The values of all rules that can match some paths starting with ``prefix``, but not others."""
+        """Yield the values of the rules that can match some, but not all, paths starting with ``prefix``."""
         prefix = prefix.lstrip("/")
         for rules, ordered in ((self.exact, self._exact_order), (self.prefixes, self._prefix_order)):
             if not ordered:
@@ -105,6 +108,7 @@ class PathRules(Generic[T]):
                 yield value
 
     def _plant(self, path: str, value: T) -> None:
+        """Insert a rule with ``+`` segments into the segment tree."""
         glob = path.endswith("*")
         *parts, last = path.removesuffix("*").split("/") if glob else path.split("/")
         node = self._root
@@ -117,7 +121,7 @@ class PathRules(Generic[T]):
             node.end = ranked
 
     def _match(self, *paths: str) -> T | None:
-        """The value of the most specific pattern for any of these paths."""
+        """Return the value of the most specific pattern that matches any of these paths."""
         best: _Ranked[T] | None = None
         for path in paths:
             for ranked in self._patterns(path):
@@ -126,10 +130,10 @@ class PathRules(Generic[T]):
         return None if best is None else best[1]
 
     def _patterns(self, path: str) -> Iterator[_Ranked[T]]:
-        """The patterns for ``path``. Of those without ``+``, only the longest."""
+        """Yield the patterns that match ``path``. Of those without ``+``, yield only the longest."""
         for length in self._lengths:
             if length <= len(path) and (value := self.prefixes.get(path[:length])) is not None:
-                # Not ``_rank``: a ``+`` in a literal prefix is no wildcard, and must not lower its priority.
+                # Not ``_rank``: a ``+`` in a literal prefix is not a wildcard, and must not lower its priority.
                 text = path[:length].encode()
                 yield (len(text), False, 0, len(text), text), value
                 break
@@ -137,6 +141,7 @@ class PathRules(Generic[T]):
             yield from self._walk(path)
 
     def _walk(self, path: str) -> Iterator[_Ranked[T]]:
+        """Yield the rules with ``+`` segments that match ``path``."""
         nodes = [self._root]
         for part in path.split("/"):
             for node in nodes:
@@ -150,23 +155,24 @@ class PathRules(Generic[T]):
 
 
 def has_wild_segment(path: str) -> bool:
-    """Whether ``path`` is treated as a rule with ``+``. As in Vault, this includes ``a/+b``."""
+    """Return whether ``path`` is treated as a rule with ``+``. As in Vault, this includes ``a/+b``."""
     return path == "+" or path.startswith("+/") or "/+" in path
 
 
 def usual_slashes(path: str, *, folder: bool) -> str:
-    """The path with a single slash between names, and none at the end unless it is a ``folder``."""
+    """Collapse repeated slashes, and remove a trailing one unless the path is a ``folder``."""
     if "//" not in path and (folder or path[-1:] != "/"):
         return path
     return "/".join(filter(None, path.split("/"))) + "/" * folder
 
 
 def specificity(path: str) -> tuple[int, bool, int, int]:
-    """How specific a rule is, to compare rules for different spellings of the same path."""
+    """Return a sort key for how specific a rule is, to compare rules for different spellings of a path."""
     return _rank(path)[:4]
 
 
 def _rank(path: str) -> _Rank:
+    """Return a rule path's priority as a sort key, where greater wins. The module docstring lists the criteria."""
     glob = path.endswith("*")
     text = (path[:-1] if glob else path).encode()
     first = text.index(b"+") if has_wild_segment(path) else len(text)
@@ -175,18 +181,18 @@ def _rank(path: str) -> _Rank:
 
 
 def may_reach(path: str, prefix: str) -> bool:
-    """Whether a rule with ``+`` segments can match a path starting with ``prefix``."""
+    """Return whether a rule with ``+`` segments can match a path starting with ``prefix``."""
     glob = path.endswith("*")
     rule = (path[:-1] if glob else path).split("/")
-    *asked, tail = prefix.split("/")
-    for index, part in enumerate(asked):
+    *segments, tail = prefix.split("/")
+    for index, part in enumerate(segments):
         if index >= len(rule):
             return False
         if glob and index == len(rule) - 1:
             return rule[index] == "+" or part.startswith(rule[index])
         if rule[index] not in ("+", part):
             return False
-    if len(rule) <= len(asked):
+    if len(rule) <= len(segments):
         return False
-    part = rule[len(asked)]
-    return part == "+" or part.startswith(tail) or (glob and len(rule) - 1 == len(asked) and tail.startswith(part))
+    part = rule[len(segments)]
+    return part == "+" or part.startswith(tail) or (glob and len(rule) - 1 == len(segments) and tail.startswith(part))

@@ -35,7 +35,7 @@ RESERVED = ("response-wrapping", "control-group")
 POLICY_KIND = "policy"
 """The kind of policy entries in the expiry index."""
 
-_ACL_LIMIT, _ACLS_OF_ONE = 10_000, 16  # maximum number of cached ACLs: of those without an entity, and for each entity
+_ACL_LIMIT, _ACLS_OF_ONE = 10_000, 16  # maximum cached ACLs: for tokens without an entity, and per entity
 _LONG = 16 << 10
 """Texts longer than this are parsed in a thread. This takes about half a millisecond for each KiB."""
 _MANY = 1000
@@ -45,7 +45,7 @@ _IF_OMITTED = {"template_slashes": False, "template_wildcards": False, "expirati
 """How fields that earlier releases omitted are read, whatever the API's defaults are. See also ``upgrade.py``."""
 
 Compiled = tuple[ACL, list[tuple[str, bytes | None]], Watch]
-"""An ACL, the stored policies from which it was compiled, and watches that tell whether they have changed."""
+"""An ACL, the stored policies from which it was compiled, and a watch that detects changes to them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class StoredPolicy:
 
 
 class PolicyStore:
-    """The ACL policies of a namespace. ``prefix`` is that of its storage keys. ``gets`` measures the time of reads."""
+    """The ACL policies of the namespace with the storage ``prefix``. ``gets`` measures the duration of reads."""
 
     def __init__(self, prefix: str, clock: Clock, gets: Timing, expiry_index: ExpiryIndex, router: Router) -> None:
         self._router = router
@@ -88,12 +88,14 @@ class PolicyStore:
             del self._fixed["root"]
 
     async def names(self, view: ReadView, prefix: str = "") -> list[str]:
-        """Names of policies that start with ``prefix``. ``root``, which has no text and only exists in the root
-        namespace, comes last."""
+        """List the policy names that start with ``prefix``. ``root``, which exists only in the root namespace, comes
+        last.
+        """
         names = [unescape(name) for name in await view.list(self._prefix)]
         return [name for name in [*names, *self._fixed.keys() & {"root"}] if name.startswith(prefix)]
 
     async def get(self, view: ReadView, name: str) -> StoredPolicy | None:
+        """Return a built-in or stored policy, or None if it does not exist or has expired."""
         if name in self._fixed:
             return self._fixed[name]
         began = perf_counter()
@@ -102,10 +104,12 @@ class PolicyStore:
         return None if stored is None or self._is_over(stored.policy) else stored
 
     async def _stored(self, view: ReadView, name: str) -> StoredPolicy | None:
+        """Read and parse a stored policy, even if it has expired."""
         raw = await view.get(self._key(name))
         return None if raw is None else await self._decoded(name, raw)
 
     async def _decoded(self, name: str, raw: bytes) -> StoredPolicy:
+        """Parse a stored record, using the cache. Large policies are parsed in a thread."""
         if len(raw) > _LONG:
             async with self._busy:  # only one request parses it, and the others wait for that
                 if not self._parsed.knows(name, raw):
@@ -116,7 +120,7 @@ class PolicyStore:
         return policy.expiration is not None and is_over(policy.expiration, self._clock.time())
 
     def _key(self, name: str) -> str:
-        """The storage key of a policy. Slashes in its name are escaped."""
+        """Return the storage key of a policy, with slashes in its name escaped."""
         if "/" in name or "%" in name:
             name = escape(name)
         return self._prefix + name
@@ -131,8 +135,11 @@ class PolicyStore:
         cas_required: bool = False,
         **settings: Any,
     ) -> Policy:
-        """Store a policy, with the ``settings`` of ``parse_policy``. Raises InvalidRequest if it is invalid, cannot be
-        written, or does not have the version ``cas`` (-1: must not exist)."""
+        """Parse and store a policy. ``settings`` are passed to ``parse_policy``.
+
+        Raises InvalidRequest if it is invalid or reserved, or if its current version is not ``cas`` (-1: it must not
+        exist).
+        """
         if name in ("root", *RESERVED):
             raise InvalidRequest(f'cannot update "{name}" policy')
         if len(text) <= _LONG:
@@ -157,7 +164,7 @@ class PolicyStore:
         return policy
 
     def save(self, view: View, stored: StoredPolicy) -> None:
-        """Store a policy as it is. There must be none with this name, except for ``default``."""
+        """Store a policy without validation. No policy with this name may exist yet, except for ``default``."""
         policy = stored.policy
         # Every field is stored, so that a change of a default cannot change the meaning of a stored policy.
         raw = orjson.dumps({
@@ -190,6 +197,7 @@ class PolicyStore:
             view.delete(marker)
 
     def _drop_end(self, view: View, name: str, stored: StoredPolicy | None) -> None:
+        """Remove a policy's entry from the expiry index, if it has one."""
         if stored is not None and stored.policy.expiration is not None:
             self._expiry_index.remove(view, self._namespace, stored.policy.expiration, POLICY_KIND, escape(name))
 
@@ -200,51 +208,55 @@ class PolicyStore:
         if stored is not None and self._is_over(stored.policy):
             txn.delete(self._key(name))
 
-    def at_hand(self, own: tuple[str, ...]) -> ACL | None:
-        """Like ``acl`` without a profile, but only from the cache, and without a coroutine."""
-        known = self._compiled.get(own)
-        return known[0] if known is not None and self._holds(known) else None
+    def at_hand(self, token_policies: tuple[str, ...]) -> ACL | None:
+        """Return the cached ACL of a token without an entity, or None. This is the synchronous fast path of ``acl``."""
+        cached = self._compiled.get(token_policies)
+        return cached[0] if cached is not None and self._holds(cached) else None
 
-    async def acl(self, store: Store, own: tuple[str, ...], profile: Profile | None = None) -> ACL:
-        """The ACL of a token with its ``own`` policies, and the policies and KV grants of its entity's profile.
+    async def acl(self, store: Store, token_policies: tuple[str, ...], profile: Profile | None = None) -> ACL:
+        """Return the ACL for ``token_policies``, plus the policies and KV grants of the entity's ``profile``.
 
-        It is cached as long as its policies do not change. If it depends on a profile, it is discarded together with
-        that.
+        It is cached until one of its policies changes. An ACL that depends on a profile is discarded with that profile.
         """
         compiled: dict[tuple[str, ...], Compiled] = self._compiled if profile is None else profile.compiled
-        known = compiled.get(own)
-        if known is not None and self._holds(known):
-            return known[0]
-        names = own if profile is None or not profile.policies else tuple(dict.fromkeys(own + profile.policies))
+        cached = compiled.get(token_policies)
+        if cached is not None and self._holds(cached):
+            return cached[0]
+        names = (
+            token_policies
+            if profile is None or not profile.policies
+            else tuple(dict.fromkeys(token_policies + profile.policies))
+        )
         began = perf_counter()
         stored = [(key, await store.get(key)) for key in map(self._key, names)]
         self._gets.observe(perf_counter() - began)
-        if known is not None and stored == known[1] and not self._expired(known[0]):
-            acl = known[0]  # unchanged, but its entries had left the cache
+        if cached is not None and stored == cached[1] and not self._expired(cached[0]):
+            acl = cached[0]  # unchanged, although its entries were evicted from the storage cache
         else:
-            found = [
+            decoded = [
                 self._fixed.get(name) or (raw and await self._decoded(name, raw))
                 for name, (_, raw) in zip(names, stored, strict=True)
             ]
-            policies = [each.policy for each in found if each]
+            policies = [item.policy for item in decoded if item]
             if sum(len(policy.rules) for policy in policies) <= _MANY:
                 acl = ACL(policies, profile, now=self._clock.time())
             else:
                 async with self._busy:
-                    known = compiled.get(own)
-                    if known is not None and self._holds(known):  # by another request in the meantime
-                        return known[0]
+                    cached = compiled.get(token_policies)
+                    if cached is not None and self._holds(cached):  # compiled by another request in the meantime
+                        return cached[0]
                     acl = await asyncio.to_thread(ACL, policies, profile, now=self._clock.time())
             acl = with_grants(acl, profile, self._router)
-            for barred in acl.barred:
-                _log.warning("%s", barred.told(f"entity {profile.id}" if profile else ""))
+            for blocked in acl.barred:
+                _log.warning("%s", blocked.told(f"entity {profile.id}" if profile else ""))
             if len(compiled) >= (_ACL_LIMIT if profile is None else _ACLS_OF_ONE):
                 compiled.clear()
-        compiled[own] = acl, stored, store.watch(stored)
+        compiled[token_policies] = acl, stored, store.watch(stored)
         return acl
 
-    def _holds(self, known: Compiled) -> bool:
-        return unchanged(known[2]) and not self._expired(known[0])
+    def _holds(self, cached: Compiled) -> bool:
+        """Return whether a cached ACL is still valid: its policies are unchanged and none has expired."""
+        return unchanged(cached[2]) and not self._expired(cached[0])
 
     def _expired(self, acl: ACL) -> bool:
         return acl.expires_at is not None and acl.expires_at <= self._clock.time()
@@ -253,8 +265,8 @@ class PolicyStore:
 def _decode(name: str, raw: bytes) -> StoredPolicy:
     settings = _IF_OMITTED | orjson.loads(raw)
     text = settings.pop("text")
-    about = {key: settings.pop(key) for key in ("version", "modified", "cas_required") if key in settings}
-    return StoredPolicy(text, parse_policy(name, text, **settings), **about)
+    metadata = {key: settings.pop(key) for key in ("version", "modified", "cas_required") if key in settings}
+    return StoredPolicy(text, parse_policy(name, text, **settings), **metadata)
 
 
 def _check_version(stored: StoredPolicy | None, cas: int | None, cas_required: bool) -> None:
@@ -269,11 +281,13 @@ def _check_version(stored: StoredPolicy | None, cas: int | None, cas_required: b
 
 
 def normalise(names: Iterable[str], *, default: bool) -> tuple[str, ...]:
-    """Normalize policy names for a token: lower case, trimmed, sorted and unique. ``default`` is added on request. If
-    ``root`` is included, it is the only one."""
-    wanted = {name for raw in names if (name := raw.strip().lower())}
-    if "root" in wanted:
+    """Normalize policy names for a token: lower case, trimmed, sorted and unique.
+
+    The ``default`` policy is added if ``default`` is set. If ``root`` is included, it replaces all others.
+    """
+    normalized = {name for raw in names if (name := raw.strip().lower())}
+    if "root" in normalized:
         return ("root",)
     if default:
-        wanted.add("default")
-    return tuple(sorted(wanted))
+        normalized.add("default")
+    return tuple(sorted(normalized))

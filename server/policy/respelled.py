@@ -94,5 +94,5 @@ def _changes_template_value(text: str, canonical: str, grant: Grant) -> bool:
 
 
 def _wildcards(rule: str) -> tuple[int, int, bool]:
-    """Describe the wildcards of a rule. Trimming can make one out of a literal character, as in "+ " or "*/"."""
+    """Return a signature of a rule's wildcards. Trimming can turn a literal into a wildcard, as in "+ " or "*/"."""
     return rule.count("+"), rule.removesuffix("*").split("/").count("+"), rule.endswith("*")

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def check_template(path: str) -> None:
-    """Raises ValueError if a ``{{`` has no ``}}``."""
+    """Raise ValueError if the ``{{`` and ``}}`` in a path are unbalanced."""
     for part in path.split("{{")[1:]:
         if "}}" not in part:
             raise ValueError("unbalanced templating characters")
@@ -40,11 +40,11 @@ def render(text: str, identity: Profile | None, *, slashes: bool = False, wildca
 def render_rule(
     rule: str, identity: Profile | None, *, slashes: bool = True, wildcards: bool = False
 ) -> tuple[str, str] | None:
-    """Replace the templates in the path of a rule. Returns None if one has no value for this identity.
+    """Render the templates in a rule path. Return None if one has no value for this identity.
 
-    The second text is a character in a value that the policy does not allow, or else empty. These are ``/`` without
-    ``slashes``, and without ``wildcards`` a ``+`` or ``*`` that would be a wildcard in the path. The ``+`` in
-    ``ann+test@example.com`` is none.
+    Otherwise return the path, and a character in a value that the policy forbids (or an empty string). That is ``/``
+    without ``slashes``, and without ``wildcards`` a ``+`` or ``*`` that would act as a wildcard. The ``+`` in
+    ``ann+test@example.com`` would not.
     """
     parts = _filled(rule, identity)
     if parts is None:
@@ -53,10 +53,10 @@ def render_rule(
     if not slashes and any("/" in value for value in parts[1::2]):
         return path, "/"
     if not wildcards:
-        meant = "x".join(parts[::2])
-        if path.endswith("*") > meant.endswith("*"):
+        intended = "x".join(parts[::2])
+        if path.endswith("*") > intended.endswith("*"):
             return path, "*"
-        if _wild_segments(path) > _wild_segments(meant):
+        if _wild_segments(path) > _wild_segments(intended):
             return path, "+"
     return path, ""
 
@@ -66,7 +66,7 @@ def _wild_segments(path: str) -> int:
 
 
 def _filled(text: str, identity: Profile | None) -> list[str] | None:
-    """``text`` in parts, of which every second is the value of a template. None if one has no value."""
+    """Split ``text`` into alternating literal parts and template values. Return None if a template has no value."""
     first, *rest = text.split("{{")
     parts = [first]
     for part in rest:
@@ -79,15 +79,16 @@ def _filled(text: str, identity: Profile | None) -> list[str] | None:
 
 
 def _value(name: str, identity: Profile) -> str | None:
+    """Resolve a template name such as ``identity.entity.name``, or return None if it has no value."""
     match name.split("."):
         case ["identity", "entity", "aliases", accessor, *field]:
             alias = identity.aliases.get(accessor)
             return None if alias is None else _field(alias, field)
         case ["identity", "entity", *field]:
             return _field(identity, field)
-        case ["identity", "groups", "ids" | "names" as by, wanted, *field]:
+        case ["identity", "groups", "ids" | "names" as by, group_key, *field]:
             for group in identity.groups:
-                if wanted == (group.id if by == "ids" else group.name):
+                if group_key == (group.id if by == "ids" else group.name):
                     return _field(group, field)
     return None
 
@@ -110,8 +111,8 @@ _FILTER_FIELD: Final = re.compile(r"{{ *\.(key|path) *}}")
 
 
 def check_filter_path(template: str) -> None:
-    """Raises ValueError unless ``template`` contains the key, and no fields other than key and path."""
-    fields = {found[1] for found in _FILTER_FIELD.finditer(template)}
+    """Raise ValueError unless ``template`` contains the key, and no fields other than key and path."""
+    fields = {match[1] for match in _FILTER_FIELD.finditer(template)}
     if "key" not in fields:
         raise ValueError("the template must contain {{ .key }}")
     if "{{" in _FILTER_FIELD.sub("", template):
@@ -119,5 +120,5 @@ def check_filter_path(template: str) -> None:
 
 
 def fill_filter_path(template: str, path: str, key: str) -> str:
-    """The path for a ``key`` that is listed at ``path``."""
-    return _FILTER_FIELD.sub(lambda found: key if found[1] == "key" else path, template)
+    """Render a list filter template for a ``key`` that is listed at ``path``."""
+    return _FILTER_FIELD.sub(lambda match: key if match[1] == "key" else path, template)

@@ -56,6 +56,7 @@ async def upgrade_policies(store: Store, namespaces: Iterable[Namespace], histor
 
 
 async def _upgrade(namespace: Namespace, names: Sequence[str], history: History, txn: Transaction) -> None:
+    """Store the missing field, or an ambiguity marker, for a batch of policies."""
     for name in names:
         key = f"{namespace.prefix}sys/policy/{name}"
         record = await _without_field(txn, key)
@@ -70,6 +71,7 @@ async def _upgrade(namespace: Namespace, names: Sequence[str], history: History,
 
 
 async def _without_field(view: ReadView, key: str) -> dict[str, Any] | None:
+    """Return the policy record at ``key`` if it lacks ``template_slashes``, otherwise None."""
     record: dict[str, Any] = orjson.loads(await view.get(key) or b"{}")
     return record if record and _FIELD not in record else None
 

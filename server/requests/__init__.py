@@ -1,4 +1,4 @@
-"""Requests without HTTP, and what can happen to them: quotas, response wrapping and control groups.
+"""Transport-independent requests, with quotas, response wrapping and control groups.
 
-``request`` defines them, and ``envelope`` is the JSON of their answers.
+``request`` defines the request types, and ``envelope`` builds the JSON of responses.
 """

@@ -1,8 +1,8 @@
 """Control groups: a request is held until enough members of the groups in its policy have approved it.
 
-The requester gets a wrapping token instead of an answer. Approvers identify the request by the accessor of this token.
+The requester gets a wrapping token instead of a response. Approvers identify the request by that token's accessor.
 After enough approvals, unwrapping the token executes the request with the requester's permissions, and returns its
-answer. The permissions are checked again at that time, because an approval does not replace a policy.
+response. The permissions are checked again at that time, because an approval does not replace a policy.
 """
 
 from __future__ import annotations
@@ -32,7 +32,9 @@ DEFAULT_TTL = 24 * 3600
 
 
 class NeedsApproval(Exception):
-    """The request is allowed after ``factors`` are satisfied. It is held for ``ttl`` seconds (0: default)."""
+    """Raised when a request is allowed only once ``factors`` are satisfied. It is held for ``ttl`` seconds (0:
+    default).
+    """
 
     def __init__(self, token: TokenEntry, factors: tuple[Factor, ...], ttl: float) -> None:
         self.token = token
@@ -42,7 +44,7 @@ class NeedsApproval(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Approval:
-    """``factors`` are the names of those to which the approval applies. ``time`` is in seconds since the epoch."""
+    """One entity's approval, for the factors named in ``factors``. ``time`` is in seconds since the epoch."""
 
     entity_id: str
     entity_name: str
@@ -50,13 +52,16 @@ class Approval:
     factors: tuple[str, ...]
 
     def counts(self, factor: Factor, now: float) -> bool:
+        """Return whether this approval applies to ``factor`` and has not expired."""
         return factor.name in self.factors and (not factor.ttl or now < self.time + factor.ttl)
 
 
 @dataclass(frozen=True, slots=True)
 class Waiting(StoredRecord):
-    """A held request. ``token`` is the requester's, of the namespace with the id ``home`` and the entity ``entity_id``
-    (empty: none)."""
+    """A request that is waiting for approval.
+
+    ``token`` is the requester's token, ``home`` the ID of its namespace, and ``entity_id`` its entity (empty for none).
+    """
 
     operation: str
     path: str
@@ -70,24 +75,28 @@ class Waiting(StoredRecord):
     approvals: tuple[Approval, ...] = ()
 
     def approved(self, now: float) -> bool:
-        """Whether every factor has enough approvals from different entities that have not expired."""
+        """Return whether every factor has enough unexpired approvals from different entities."""
         return all(
-            sum(each.counts(factor, now) for each in self.approvals) >= factor.approvals for factor in self.factors
+            sum(approval.counts(factor, now) for approval in self.approvals) >= factor.approvals
+            for factor in self.factors
         )
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
         values: dict[str, Any] = jsontext.loads(raw)
-        values["factors"] = tuple(from_stored(Factor, tuples(each)) for each in values["factors"])
-        values["approvals"] = tuple(from_stored(Approval, tuples(each)) for each in values["approvals"])
+        values["factors"] = tuple(from_stored(Factor, tuples(record)) for record in values["factors"])
+        values["approvals"] = tuple(from_stored(Approval, tuples(record)) for record in values["approvals"])
         return from_stored(cls, values)
 
 
-async def hold(tenant: Tenant, view: View, incoming: Incoming, held: NeedsApproval) -> Response:
-    """Store a request, and return the answer with its wrapping token. Raises PermissionDenied if the requester has no
-    entity, since the approver could be the same person, or a token that has no use left for the approved request."""
-    token = held.token
-    if not token.entity_id and not all(factor.self_authorization for factor in held.factors):
+async def hold(tenant: Tenant, view: View, incoming: Incoming, required_approval: NeedsApproval) -> Response:
+    """Store a request for approval, and return a response with its wrapping token.
+
+    Raises PermissionDenied if the requester has no entity, since the approver could be the same person, or if the token
+    has no use left for the approved request.
+    """
+    token = required_approval.token
+    if not token.entity_id and not all(factor.self_authorization for factor in required_approval.factors):
         raise PermissionDenied(
             "somebody else must approve this request, but your token does not say who you are: use one with an entity, "
             "as from a login"
@@ -97,7 +106,7 @@ async def hold(tenant: Tenant, view: View, incoming: Incoming, held: NeedsApprov
             "somebody else must approve this request, and your token has no use left to carry it out then: use one "
             "with at least 2 uses"
         )
-    waiting = Waiting(
+    pending = Waiting(
         operation=incoming.op,
         path=incoming.requested_path,
         namespace=incoming.namespace,
@@ -106,18 +115,18 @@ async def hold(tenant: Tenant, view: View, incoming: Incoming, held: NeedsApprov
         entity_id=token.entity_id,
         data=incoming.data,
         wrap_ttl=incoming.wrap_ttl,
-        factors=held.factors,
+        factors=required_approval.factors,
     )
-    ttl = max(1, int(held.ttl or DEFAULT_TTL))
+    ttl = max(1, int(required_approval.ttl or DEFAULT_TTL))
     entry, info = await issue(
         tenant, view, CONTROL_POLICY, incoming.requested_path, ttl, tenant.clock.time(), tenant.namespace.token_id
     )
-    view.put(_key(entry), waiting.dump())
+    view.put(_key(entry), pending.dump())
     return Response(wrap_info=info)
 
 
 async def waiting_of(view: ReadView, entry: TokenEntry | None) -> Waiting:
-    """The request that belongs to a wrapping token. Raises InvalidRequest."""
+    """Load the pending request of a control group token. Raises InvalidRequest if there is none."""
     raw = await view.get(_key(entry)) if entry is not None and entry.policies == (CONTROL_POLICY,) else None
     if raw is None:
         raise MultipleErrors("invalid wrapping token")
@@ -125,80 +134,83 @@ async def waiting_of(view: ReadView, entry: TokenEntry | None) -> Waiting:
 
 
 async def check(tenant: Tenant, view: ReadView, entry: TokenEntry) -> Waiting:
-    """The request that belongs to a wrapping token, if it is approved. Raises PermissionDenied."""
-    waiting = await with_present_approvals(tenant, await waiting_of(view, entry))
-    if not waiting.approved(tenant.clock.time()):
+    """Return the pending request of a control group token. Raises PermissionDenied unless it is approved."""
+    pending = await with_present_approvals(tenant, await waiting_of(view, entry))
+    if not pending.approved(tenant.clock.time()):
         raise PermissionDenied("request needs further approval")
-    return waiting
+    return pending
 
 
-async def with_present_approvals(tenant: Tenant, waiting: Waiting) -> Waiting:
-    """The request with those of its approvals that the approvers could give now. Entities that were merged since are
-    one."""
-    requester = await person(tenant, waiting, waiting.entity_id)
-    present = dict[str, Approval]()
-    for each in waiting.approvals:
-        approver = await person(tenant, waiting, each.entity_id)
+async def with_present_approvals(tenant: Tenant, pending: Waiting) -> Waiting:
+    """Return the request with only the approvals that the approvers could still give. Merged entities count once."""
+    requester = await person(tenant, pending, pending.entity_id)
+    valid = dict[str, Approval]()
+    for approval in pending.approvals:
+        approver = await person(tenant, pending, approval.entity_id)
         if approver is not None and not approver.entity.disabled:
-            factors = _satisfied_by(approver, waiting, requester)
-            present[approver.id] = replace(each, entity_id=approver.id, entity_name=approver.name, factors=factors)
-    return replace(waiting, approvals=tuple(each for each in present.values() if each.factors))
+            factors = _satisfied_by(approver, pending, requester)
+            valid[approver.id] = replace(approval, entity_id=approver.id, entity_name=approver.name, factors=factors)
+    return replace(pending, approvals=tuple(approval for approval in valid.values() if approval.factors))
 
 
-async def person(tenant: Tenant, waiting: Waiting, entity_id: str) -> Profile | None:
-    """An entity of the requester's namespace, which is also that of the approvers."""
-    home = await tenant.home(TokenEntry(namespace=waiting.home))
-    return await home.identity.profile(home.store, entity_id) if entity_id else None
+async def person(tenant: Tenant, pending: Waiting, entity_id: str) -> Profile | None:
+    """Return an entity's profile from the requester's namespace, which is also that of the approvers."""
+    requester_tenant = await tenant.home(TokenEntry(namespace=pending.home))
+    return await requester_tenant.identity.profile(requester_tenant.store, entity_id) if entity_id else None
 
 
-async def concerns(req: CoreRequest, entry: TokenEntry, waiting: Waiting) -> bool:
-    """Whether the caller has made the request that belongs to ``entry``, or can approve it. Others must not see what it
-    would store."""
+async def concerns(req: CoreRequest, entry: TokenEntry, pending: Waiting) -> bool:
+    """Return whether the caller made the request of ``entry`` or can approve it. Others must not see its data."""
     caller = req.caller
-    if caller.is_root or caller.key == entry.key or req.incoming.token == waiting.token:
+    if caller.is_root or caller.key == entry.key or req.incoming.token == pending.token:
         return True
-    if caller.namespace != waiting.home:
+    if caller.namespace != pending.home:
         return False
-    profile = await person(req.tenant, waiting, caller.entity_id)
-    return profile is not None and (profile.id == waiting.entity_id or bool(_factors_for(profile, waiting)))
+    profile = await person(req.tenant, pending, caller.entity_id)
+    return profile is not None and (profile.id == pending.entity_id or bool(_factors_for(profile, pending)))
 
 
-def _factors_for(profile: Profile, waiting: Waiting) -> list[Factor]:
-    """The factors whose groups have this member."""
+def _factors_for(profile: Profile, pending: Waiting) -> list[Factor]:
+    """Return the factors whose groups include this entity."""
     ids, names = {group.id for group in profile.groups}, {group.name.lower() for group in profile.groups}
     return [
         factor
-        for factor in waiting.factors
+        for factor in pending.factors
         if not (ids.isdisjoint(factor.group_ids) and names.isdisjoint(factor.group_names))
     ]
 
 
-def _satisfied_by(approver: Profile, waiting: Waiting, requester: Profile | None) -> tuple[str, ...]:
-    """The factors to which an approval applies. Without ``requester``, the approver may be the same person."""
+def _satisfied_by(approver: Profile, pending: Waiting, requester: Profile | None) -> tuple[str, ...]:
+    """Return the names of the factors to which an approval applies.
+
+    Without ``requester``, the approver is assumed to be the requester.
+    """
     is_other = requester is not None and requester.id != approver.id
-    return tuple(each.name for each in _factors_for(approver, waiting) if each.self_authorization or is_other)
+    return tuple(factor.name for factor in _factors_for(approver, pending) if factor.self_authorization or is_other)
 
 
 async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[Waiting, str]:
-    """Record the approval of the caller. Returns the request, and why the approval does not count, if so. Raises
-    InvalidRequest if the caller cannot approve anything."""
+    """Record the caller's approval. Return the request, and why the approval does not count (empty if it does).
+
+    Raises InvalidRequest if the caller cannot be an approver.
+    """
     caller, tenant = req.caller, req.tenant
-    waiting = await waiting_of(req.root, entry)
+    pending = await waiting_of(req.root, entry)
     assert entry is not None
     if not caller.entity_id:
         raise MultipleErrors("empty entity ID")
-    if caller.namespace != waiting.home:
+    if caller.namespace != pending.home:
         raise InvalidRequest("approvers must belong to the namespace of the policy that requires the approval")
-    profile = await person(tenant, waiting, caller.entity_id)
+    profile = await person(tenant, pending, caller.entity_id)
     if profile is None:
         raise PermissionDenied
-    requester, problem = await person(tenant, waiting, waiting.entity_id), ""
-    if factors := _satisfied_by(profile, waiting, requester):
-        others = tuple(each for each in waiting.approvals if each.entity_id != profile.id)
+    requester, problem = await person(tenant, pending, pending.entity_id), ""
+    if factors := _satisfied_by(profile, pending, requester):
+        others = tuple(previous for previous in pending.approvals if previous.entity_id != profile.id)
         approval = Approval(profile.id, profile.name, tenant.clock.time(), factors)
-        waiting = replace(waiting, approvals=(*others, approval))
-        req.root.put(_key(entry), waiting.dump())
-    elif not _factors_for(profile, waiting):
+        pending = replace(pending, approvals=(*others, approval))
+        req.root.put(_key(entry), pending.dump())
+    elif not _factors_for(profile, pending):
         problem = "you are not in a group that may approve the request."
     elif requester is None:  # its entity was deleted, or an older version held a request of a token without one
         problem = (
@@ -208,34 +220,34 @@ async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[Waiting, 
     else:
         problem = "the request is your own: somebody else must approve it."
     problem = f"This approval does not count, because {problem}" if problem else ""
-    return await with_present_approvals(tenant, waiting), problem
+    return await with_present_approvals(tenant, pending), problem
 
 
 async def release(req: CoreRequest, entry: TokenEntry) -> Response:
-    """Execute the request that belongs to a wrapping token. This works once, because the token is revoked first."""
-    waiting = await check(req.tenant, req.root, entry)
+    """Execute the approved request of a control group token. This works once, because the token is revoked first."""
+    pending = await check(req.tenant, req.root, entry)
     if entry.key != req.caller.key:  # otherwise its only use is counted, and it is revoked after this request
         await req.tenant.tokens.trees.revoke(req.root, entry.key)
     incoming = Incoming(
         str(uuid.uuid4()),
-        waiting.operation,
-        waiting.path,
-        token=waiting.token,
-        data=waiting.data,
-        wrap_ttl=req.incoming.wrap_ttl or waiting.wrap_ttl,
+        pending.operation,
+        pending.path,
+        token=pending.token,
+        data=pending.data,
+        wrap_ttl=req.incoming.wrap_ttl or pending.wrap_ttl,
         remote_address=req.incoming.remote_address,
         peer=req.incoming.peer,
-        namespace=waiting.namespace,
-        approved=waiting.factors,
+        namespace=pending.namespace,
+        approved=pending.factors,
     )
     response = Response()
 
-    async def carry_out() -> None:
-        answer = await req.tenant.hooks.handle(incoming)
-        for each in fields(answer):
-            setattr(response, each.name, getattr(answer, each.name))
+    async def execute() -> None:
+        result = await req.tenant.hooks.handle(incoming)
+        for response_field in fields(result):
+            setattr(response, response_field.name, getattr(result, response_field.name))
 
-    req.after_commit.append(carry_out)
+    req.after_commit.append(execute)
     return response
 
 

@@ -1,4 +1,4 @@
-"""The JSON envelope of answers."""
+"""The JSON envelope of responses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ...framework.stored_record import stored_fields
 
 
 def is_empty(response: Response) -> bool:
-    """Whether a response is empty, and becomes a 204."""
+    """Return whether a response is empty, and is sent as a 204."""
     return (
         response.data is None
         and not response.auth
@@ -22,7 +22,7 @@ def is_empty(response: Response) -> bool:
 
 
 def envelope(response: Response, request_id: str) -> dict[str, Any]:
-    """The answer as Vault's clients expect it. That of a wrapped response only has the wrapping token."""
+    """Build the response body that Vault clients expect. For a wrapped response, it holds only the wrapping token."""
     info = None
     if (wrap := response.wrap_info) is not None:
         response, request_id = Response(warnings=response.warnings), ""

@@ -1,7 +1,7 @@
-"""Requests that the server makes for a caller, because a request of theirs names further paths in its body.
+"""Subrequests, which the server makes on behalf of a caller whose request names additional paths in its body.
 
-Each of them takes the same steps as a request from outside: namespace, rate limits, policies, approvals, filters and
-audit log. Only this decides what may happen at further paths.
+Each goes through the same steps as an external request: namespace, rate limits, policies, approvals, filters and audit
+log. Nothing else decides what is allowed on those paths.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ _FEW_USES: Final = "This consists of several requests, for which a token with a 
 
 
 class FurtherRequests:
-    """If the request writes, its further requests are in its transaction. ``point``: the start of all paths.
+    """Makes subrequests with the caller's token, in the parent's transaction if it has one. ``point`` prefixes all
+    paths.
 
     With ``stored_names``, paths are not validated, so that a secret can be found and renamed if an earlier release has
     stored it under an invalid name. Policies still apply to the literal name. Never use this to create anything.
@@ -40,22 +41,22 @@ class FurtherRequests:
         *,
         large: bool = False,
     ) -> Response:
-        """Make a request, see ``Caller``."""
-        req, outer = self._req, self._req.incoming
+        """Make a subrequest and return its response. See ``Caller``."""
+        req, parent = self._req, self._req.incoming
         if req.caller.num_uses:
             raise PermissionDenied(hint=_FEW_USES)
-        outer.outcome.further += 1
+        parent.outcome.further += 1
         incoming = Incoming(
-            f"{outer.id}-{outer.outcome.further}",
+            f"{parent.id}-{parent.outcome.further}",
             op,
             self._point + path,
-            token=outer.token,
+            token=parent.token,
             data=data,
-            headers=outer.headers,
-            remote_address=outer.remote_address,
-            peer_certificates=outer.peer_certificates,
-            peer=outer.peer,
-            namespace=outer.namespace,
+            headers=parent.headers,
+            remote_address=parent.remote_address,
+            peer_certificates=parent.peer_certificates,
+            peer=parent.peer,
+            namespace=parent.namespace,
             large=large,
             within=Within(req.root, req.after_commit, handler, self._stored_names),
         )
@@ -68,11 +69,14 @@ class FurtherRequests:
             raise PermissionDenied(message, error.hint) from None
 
     def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, *, below: str = "") -> bool:
-        """``below``: the relative path of a namespace, if not that of the request."""
+        """Return whether the caller's policies allow a request, without making it.
+
+        ``below`` is the relative path of a child namespace, if the request is not for the current one.
+        """
         return (decision := self.decision(op, path, data, below)) is not None and decision.allowed
 
     def decision(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, below: str = "") -> Decision | None:
-        """What the policies say about a request, which is not made. None if it needs approval, or does not exist."""
+        """Return the policy decision for a request without making it, or None if it needs approval or has no route."""
         req, path = self._req, self._point + path
         resolved = resolve_by_route(req.tenant.router, op, path)
         if (route := resolved.route) is None or (path_problem(op, path) and not self._stored_names):
@@ -85,19 +89,21 @@ class FurtherRequests:
 
 
 def may_below(req: CoreRequest, namespace: str) -> bool:
-    """Whether the policies also allow the same request in ``namespace``: the full path of the request's own, or of one
-    below, which may be locked or deleted."""
+    """Return whether the caller's policies also allow the same request in ``namespace``.
+
+    ``namespace`` is the full path of the request's namespace or of a descendant, which may be locked or deleted.
+    """
     below, incoming = namespace.removeprefix(req.tenant.namespace.path), req.incoming
     return not below or FurtherRequests(req).may(incoming.op, incoming.path, incoming.data, below=below)
 
 
 def answering(data: Mapping[str, Any]) -> Handler:
-    """A handler that answers with ``data``, which the caller of the server gets in another form."""
+    """Return a handler that responds with ``data``, which the client receives in another form."""
 
-    async def answer(req: Request, p: Any) -> Mapping[str, Any]:
+    async def respond(req: Request, p: Any) -> Mapping[str, Any]:
         return data
 
-    return answer
+    return respond
 
 
 def transactional(handler_name: str) -> Handler:

@@ -10,8 +10,10 @@ from .request import CoreRequest
 
 
 def uses_sudo(req: CoreRequest) -> bool:
-    """Whether the caller has ``sudo`` for this request. Call it only for what needs that: it raises NeedsApproval if
-    others have to approve the use."""
+    """Return whether the caller has ``sudo`` for this request.
+
+    Call this only when sudo is needed: it raises NeedsApproval if a control group must approve its use.
+    """
     decision = req.decision
     if decision is None or not decision.sudo:
         return False
@@ -21,8 +23,10 @@ def uses_sudo(req: CoreRequest) -> bool:
 
 
 def authorize_as(req: CoreRequest, path: str) -> None:
-    """Apply the caller's rule for ``path``, on which the request really acts, if it is more specific than the rule that
-    has allowed the request. Raises PermissionDenied and NeedsApproval."""
+    """Authorize the request against ``path``, on which it really acts, if the caller has a more specific rule for that.
+
+    Raises PermissionDenied or NeedsApproval.
+    """
     assert req.decision is not None
     incoming, resolved = req.incoming, resolve_by_route(req.tenant.router, req.op, path)
     route, acl_path = resolved.route, req.tenant.below(req.caller, resolved.path)

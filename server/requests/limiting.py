@@ -20,8 +20,10 @@ if TYPE_CHECKING:
 async def admit(
     quotas: Quotas, tenant: Tenant, incoming: Incoming, resolved: ResolvedPath, *, has_body: bool = True
 ) -> None:
-    """Count a request. Raises RateLimited if it exceeds a quota. Without its body, a request is not counted yet, and is
-    refused if it will certainly be refused later."""
+    """Count a request against its rate limit quota. Raises RateLimited if it exceeds the quota.
+
+    Without ``has_body``, the request is not counted yet, and is rejected only if it would certainly be rejected later.
+    """
     namespace = tenant.namespace.path
     if quotas.exempts(namespace, incoming.path, resolved.names):
         return
@@ -30,7 +32,7 @@ async def admit(
     role = ""
     if mount is not None and quotas.rates.for_roles(namespace, point):
         if not has_body:
-            return  # it names the role
+            return  # the role is in the body
         role = await login_role(tenant.store, mount, path, incoming)
     quota = quotas.rates.find(namespace, point, path, role, resolved.names)
     if quota is None:
@@ -53,7 +55,7 @@ async def admit(
 
 
 async def admit_lease(req: CoreRequest, *, login: bool = False) -> str:
-    """Raise RateLimited if the quota is exhausted. Returns the role of a ``login``, if a quota had to determine it."""
+    """Raise RateLimited if the lease count quota is exhausted. Return the role of a ``login``, if a quota needed it."""
     tenant, quotas = req.tenant, req.tenant.current.quotas
     namespace, point, role = tenant.namespace.path, req.mount.point, ""
     if login and quotas.leases.for_roles(namespace, point):
@@ -73,7 +75,7 @@ async def admit_lease(req: CoreRequest, *, login: bool = False) -> str:
 
 
 async def login_role(store: Store, mount: Mount, path: str, incoming: Incoming) -> str:
-    """The role of a login; empty for other requests, or if there is none."""
+    """Return the role of a login request, or an empty string for other requests and logins without a role."""
     engine = mount.engine
     try:
         route, captures = engine.match(incoming.op, path)
@@ -97,7 +99,9 @@ async def login_role(store: Store, mount: Mount, path: str, incoming: Incoming) 
 
 
 async def _client(quota: RateLimit, tenant: Tenant, incoming: Incoming) -> tuple[str, bool]:
-    """The client for whom a request counts, and whether this is an address although the quota groups by entity."""
+    """Return the key under which a request is counted, and whether the secondary rate applies because it has no
+    entity.
+    """
     group, _, otherwise = quota.group_by.partition("_then_")
     if group == "entity":
         token = await tenant.tokens.lookup(tenant.store, incoming.token) if incoming.token else None

@@ -32,7 +32,7 @@ EXEMPT: Final = (
 )  # fmt: skip
 """Paths that are exempt from rate limits by default: those that are needed to unseal and monitor a server."""
 GROUPS: Final = ("ip", "none", "entity_then_ip", "entity_then_none")
-_MAX_CLIENTS = 32_768  # maximum number of remembered clients per quota
+_MAX_CLIENTS = 32_768  # maximum number of tracked clients per quota
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,7 +101,7 @@ class LeaseCount(Quota):
         return bool(self.suffix or self.role)
 
 
-KINDS: Final[Mapping[str, type[Quota]]] = {each.kind: each for each in (RateLimit, LeaseCount)}
+KINDS: Final[Mapping[str, type[Quota]]] = {quota_class.kind: quota_class for quota_class in (RateLimit, LeaseCount)}
 Q = TypeVar("Q", bound=Quota)
 
 
@@ -124,8 +124,11 @@ class Exemptions:
         self._groups = tuple(exempt), tuple(limited)
 
     def covered(self, namespace: str, path: str, names: Sequence[PathName]) -> tuple[int, int]:
-        """How much of ``namespace + path`` is covered if the longest prefix of ``path`` is exempt, and if the longest
-        exception applies. -1: there is none."""
+        """Return the lengths of the longest exempt prefix and the longest exception that match ``path``, or -1 for
+        none.
+
+        The lengths include that of ``namespace``.
+        """
         groups: Iterable[tuple[str, ...]] = self._groups
         if names:
             groups = [tuple(respell(prefix, path, names, is_prefix=True) for prefix in group) for group in groups]
@@ -137,7 +140,7 @@ class Exemptions:
 
 
 class Rules(Generic[Q]):
-    """The quotas of one kind, and the rules for which one applies."""
+    """The quotas of one kind, indexed to find the most specific one for a request."""
 
     def __init__(self) -> None:
         self._by_name: dict[str, Q] = {}
@@ -156,47 +159,49 @@ class Rules(Generic[Q]):
         return self._by_name.get(name)
 
     def put(self, quota: Q) -> None:
-        self._rebuild([*(each for name, each in self._by_name.items() if name != quota.name), quota])
+        self._rebuild([*(other for name, other in self._by_name.items() if name != quota.name), quota])
 
     def remove(self, name: str) -> None:
-        self._rebuild(each for each in self._by_name.values() if each.name != name)
+        self._rebuild(quota for quota in self._by_name.values() if quota.name != name)
 
     def _rebuild(self, quotas: Iterable[Q]) -> None:
-        self._by_name = {each.name: each for each in quotas}
-        self._by_scope = {each.scope: each for each in self._by_name.values()}
-        globs = [each for each in self._by_name.values() if each.suffix.endswith("*")]
-        self._globs = sorted(globs, key=lambda each: -len(each.suffix))
+        self._by_name = {quota.name: quota for quota in quotas}
+        self._by_scope = {quota.scope: quota for quota in self._by_name.values()}
+        globs = [quota for quota in self._by_name.values() if quota.suffix.endswith("*")]
+        self._globs = sorted(globs, key=lambda quota: -len(quota.suffix))
         exact = [quota for quota in self._by_name.values() if quota.suffix and not quota.suffix.endswith("*")]
         self._with_suffix = exact + self._globs
-        self._with_roles = frozenset((each.namespace, each.mount) for each in self._by_name.values() if each.role)
+        self._with_roles = frozenset((quota.namespace, quota.mount) for quota in self._by_name.values() if quota.role)
 
     def for_roles(self, namespace: str, mount: str) -> bool:
-        """Whether there is a quota for a role of this auth method."""
+        """Return whether there is a quota for any role of this auth method."""
         return (namespace, mount) in self._with_roles
 
     def find(self, namespace: str, mount: str, path: str, role: str = "", names: Sequence[PathName] = ()) -> Q | None:
-        """The quota for a request to ``path`` below ``mount`` (both are empty if there is no mount)."""
-        known = self._by_scope
-        if role and (found := known.get((namespace, mount, "", role))) is not None:
-            return found
+        """Return the most specific quota for a request to ``path`` in ``mount``. Both are empty if there is no
+        mount.
+        """
+        by_scope = self._by_scope
+        if role and (match := by_scope.get((namespace, mount, "", role))) is not None:
+            return match
         if mount:
             path = path.rstrip("/")
-            if path and (found := known.get((namespace, mount, path, ""))) is not None:
-                return found
+            if path and (match := by_scope.get((namespace, mount, path, ""))) is not None:
+                return match
             for quota in self._with_suffix if names else self._globs:
                 if (quota.namespace, quota.mount) == (namespace, mount):
                     suffix = quota.canonical_suffix(path, names)
                     if path.startswith(suffix[:-1]) if suffix.endswith("*") else path == suffix:
                         return quota
-            if (found := known.get((namespace, mount, "", ""))) is not None:
-                return found
-        if (found := known.get((namespace, "", "", ""))) is not None:
-            return found
+            if (match := by_scope.get((namespace, mount, "", ""))) is not None:
+                return match
+        if (match := by_scope.get((namespace, "", "", ""))) is not None:
+            return match
         while namespace:
             namespace = namespace[: namespace.rstrip("/").rfind("/") + 1]
-            found = known.get((namespace, "", "", ""))
-            if found is not None and found.inheritable:
-                return found
+            match = by_scope.get((namespace, "", "", ""))
+            if match is not None and match.inheritable:
+                return match
         return None
 
 
@@ -209,7 +214,7 @@ class _Window:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The result for a request. ``reset`` is the time until more requests are allowed, in seconds."""
+    """The result of a rate limit check. ``reset`` is the number of seconds until more requests are allowed."""
 
     admitted: bool
     limit: int
@@ -217,26 +222,29 @@ class Verdict:
     reset: float
 
     def headers(self) -> dict[str, str]:
-        """The headers for the client, in whole seconds (RFC 9110, section 10.2.3)."""
-        told = {
+        """Return the rate limit response headers, with times in whole seconds (RFC 9110, section 10.2.3)."""
+        headers = {
             "X-Ratelimit-Limit": str(self.limit),
             "X-Ratelimit-Remaining": str(self.left),
             "X-Ratelimit-Reset": str(int(self.reset)),
         }
         if not self.admitted:
-            told["Retry-After"] = str(max(1, math.ceil(self.reset)))
-        return told
+            headers["Retry-After"] = str(max(1, math.ceil(self.reset)))
+        return headers
 
 
 class Meter:
-    """Counts the requests for one quota by client, in windows of ``interval`` seconds that start with the first
-    request. If there are too many clients, the oldest ones are discarded."""
+    """A fixed-window rate limiter for one quota. Each client's window of ``interval`` seconds starts with its first
+    request.
+
+    If there are too many clients, the oldest ones are evicted.
+    """
 
     def __init__(self, quota: RateLimit) -> None:
         self.quota = quota
         self._windows: dict[str, _Window] = {}
         self._swept = 0.0
-        self.refused = 0  # refused requests since the quota was applied
+        self.refused = 0  # rejected requests since the quota was applied
 
     def take(self, client: str, now: float, *, secondary: bool = False) -> Verdict:
         """Count a request of ``client`` at ``now``. ``secondary`` selects the secondary rate."""
@@ -258,11 +266,12 @@ class Meter:
         return Verdict(True, limit, window.left, window.ends - now)
 
     def refuses(self, client: str, now: float) -> bool:
-        """Whether ``take`` would refuse a request, which is not counted."""
+        """Return whether ``take`` would reject a request, without counting it."""
         window = self._windows.get(client)
         return window is not None and (now < window.blocked_until or (now < window.ends and not window.left))
 
     def _make_room(self, now: float) -> None:
+        """If too many clients are tracked, evict expired windows, and then the oldest one if necessary."""
         if len(self._windows) < _MAX_CLIENTS:
             return
         if now - self._swept >= self.quota.interval:
@@ -297,9 +306,9 @@ class Quotas:
             quotas.configure(QuotaConfig.load(raw))
         for quota in await stored(view):
             quotas.put(quota)
-        known = before._meters.items()
+        old_meters = before._meters.items()
         quotas.on_end = before.on_end
-        quotas._meters |= {name: meter for name, meter in known if quotas.rates.get(name) == meter.quota}
+        quotas._meters |= {name: meter for name, meter in old_meters if quotas.rates.get(name) == meter.quota}
         return quotas
 
     def configure(self, config: QuotaConfig) -> None:
@@ -308,7 +317,7 @@ class Quotas:
         self._absolute = Exemptions((*config.exempt_paths, *config.absolute_exempt_paths))
 
     def exempts(self, namespace: str, path: str, names: Sequence[PathName] = ()) -> bool:
-        """Whether a path in a namespace is exempt from rate limits. The longest matching prefix decides."""
+        """Return whether a path in a namespace is exempt from rate limits. The longest matching prefix decides."""
         exempt, limited = self._absolute.covered("", namespace + path, names)
         if namespace:
             exempt_here, limited_here = self._in_each_namespace.covered(namespace, path, names)
@@ -339,8 +348,10 @@ class Quotas:
             self.limits_leases = len(self.leases) > 0
 
     async def follow(self, view: View, namespace: str, mount: str, to: str) -> None:
-        """Update the quotas of a mount that moves to ``to``; empty: delete them. Reads them in the caller's
-        transaction, so that no simultaneous change of a quota is lost."""
+        """Move the quotas of a mount to the mount point ``to``, or delete them if that is empty.
+
+        They are read in the caller's transaction, so that no concurrent change of a quota is lost.
+        """
         for quota in await stored(view):
             if (quota.namespace, quota.mount) == (namespace, mount):
                 if to:
@@ -351,7 +362,7 @@ class Quotas:
                     self._end(view, quota)
 
     async def end_with(self, view: View, namespace: str) -> None:
-        """Delete the quotas of a namespace that is being deleted. Reads them in the same way as ``follow``."""
+        """Delete the quotas of a namespace that is being deleted, reading them in the caller's transaction."""
         for quota in await stored(view):
             if quota.namespace == namespace:
                 self._end(view, quota)
@@ -365,7 +376,7 @@ class Quotas:
 
 
 async def stored(view: ReadView, *kinds: str) -> list[Quota]:
-    """The stored quotas of these kinds, or of all kinds if none is given. Those of one kind are sorted by name."""
+    """Load the stored quotas of these kinds, or of all kinds if none is given. Each kind is sorted by name."""
     return [
         KINDS[kind].load(raw)
         for kind in kinds or KINDS

@@ -1,4 +1,4 @@
-"""Requests: as they arrive, and in the form that the server's own engines get."""
+"""Request types: as received by the pipeline, and as passed to the server's core engines."""
 
 from __future__ import annotations
 
@@ -39,15 +39,23 @@ class AuditRecord(Protocol):
     response: Response | None
     given: TokenEntry | None
 
-    def found(self, req: CoreRequest, decision: Decision | None) -> None: ...
-    def begins(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool: ...
-    def recorded(self) -> Awaitable[None]: ...
+    def found(self, req: CoreRequest, decision: Decision | None) -> None:
+        """Record the request's mount, token and policy decision."""
+
+    def begins(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
+        """Note that the handler is about to run. Return whether the request entry must be written first."""
+
+    def recorded(self) -> Awaitable[None]:
+        """Write the audit entry, and wait until the devices have recorded it."""
 
 
 class Within(NamedTuple):
-    """Where a request runs that another one has made. ``view`` has the whole store, and is the transaction
-    of the other request, if that writes. ``after_commit`` is also that of the other one. ``handler`` is called instead
-    of the route's. ``stored_name``: the path names a stored secret, which is accessible even if its name is invalid."""
+    """The context in which a subrequest runs.
+
+    ``view`` covers the whole store, and is the parent's transaction if the parent writes. ``after_commit`` is the
+    parent's list of hooks. ``handler``, if set, is called instead of the route's. With ``stored_name``, the path names
+    a stored secret, which is accessible even if its name is invalid.
+    """
 
     view: View
     after_commit: list[AfterCommit] | None
@@ -57,26 +65,26 @@ class Within(NamedTuple):
 
 @dataclass(slots=True)
 class Outcome:
-    """What becomes known about a request while it is answered."""
+    """Mutable state that is collected while a request is handled."""
 
     audit: AuditRecord | None = None  # if there are audit devices
     span: RequestSpan | None = None  # if tracing is enabled
     answer_headers: Mapping[str, str] | None = None  # for the response or error
     login: bool = False  # whether the request is for an unauthenticated path of an auth method
-    invalid_token: bool = False  # whether its token does not exist, or no longer
+    invalid_token: bool = False  # whether its token does not exist or is no longer valid
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
-    result: tuple[Any] | None = None  # of what its handler did ``once``
-    further: int = 0  # how many requests this one has made
+    result: tuple[Any] | None = None  # cached result of ``Request.once``
+    further: int = 0  # number of subrequests made so far
 
 
 @dataclass(frozen=True, slots=True)
 class Incoming:
-    """A request without the details of HTTP. ``op`` is read, update, patch, delete, list, scan, header (HEAD) or help.
+    """A transport-independent request. ``op`` is read, update, patch, delete, list, scan, header (HEAD) or help.
 
     ``path`` is the decoded path after ``/v1/``, relative to ``namespace``, which is the value of the header: "" for the
     root, otherwise ending in a slash. ``Namespaces.select`` returns a copy for the namespace that the path is in.
     ``wrap_ttl`` is in seconds, or None without the header. ``peer`` is the other end of the connection, as its socket
-    reports it. ``refused``: the body was not read, because the caller may not write there.
+    reports it. ``refused`` means that the body was not read, because the caller may not write there.
     """
 
     id: str
@@ -96,7 +104,7 @@ class Incoming:
     content: AsyncIterator[bytes] | None = None  # the body as a stream, for paths that accept other types than JSON
     approved: tuple[Factor, ...] = ()  # factors that are satisfied, if the request was held for approval
     also_store: Callable[[View, Response], None] | None = None  # called in the transaction of a request that writes
-    within: Within | None = None  # if another request has made this one
+    within: Within | None = None  # set for a subrequest
     outcome: Outcome = field(default_factory=Outcome)
     original_path: str = ""  # as the client spelled it, if that is not canonical
     connection: ClientConnection | None = None  # if the request arrived over HTTP
@@ -108,7 +116,7 @@ class Incoming:
 
 
 class UnderWay(NamedTuple):
-    """A request in progress. ``began`` is in seconds since the epoch. ``client`` is the client's address and port."""
+    """An in-flight request. ``began`` is in seconds since the epoch. ``client`` is the client's address and port."""
 
     id: str
     began: float
@@ -119,8 +127,11 @@ class UnderWay(NamedTuple):
 
 @dataclass(slots=True)
 class CoreRequest(Request):
-    """For the server's own engines. ``root`` is the whole store, in the same transaction as ``storage``. ``acl_path``
-    is the path of the request relative to the namespace of its token."""
+    """The request that the server's core engines receive.
+
+    ``root`` is the whole store, in the same transaction as ``storage``. ``acl_path`` is the request path relative to
+    the namespace of its token.
+    """
 
     incoming: Incoming = None  # type: ignore[assignment]
     tenant: Tenant = None  # type: ignore[assignment]  # set by the pipeline wherever there is one
@@ -149,6 +160,7 @@ class CoreRequest(Request):
         on_commit(self.root, callback)
 
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
+        """Record an intent for work in an external system, which is deleted when this request commits."""
         if self.intents is None:
             raise TypeError(f"the route of {self.op} {self.path!r} is not marked as external and writing")
         intents = self.tenant.intents
@@ -156,11 +168,13 @@ class CoreRequest(Request):
         intents.settle(self.root, intent)
 
     def notify(self, event_type: str, describe: Callable[[], Mapping[str, str]] = dict) -> None:
+        """Publish an event for this request's path after the commit."""
         tenant = self.tenant
-        tell = partial(tenant.namespaces.events.happened, tenant.namespace.path, self.mount, self.path, event_type)
-        self.on_commit(partial(tell, describe))
+        publish = partial(tenant.namespaces.events.happened, tenant.namespace.path, self.mount, self.path, event_type)
+        self.on_commit(partial(publish, describe))
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Run ``work`` only once for this request, and reuse its result if the transaction is retried."""
         if self.incoming.outcome.result is None:
             self.incoming.outcome.result = (await work(),)
         result: T = self.incoming.outcome.result[0]
@@ -183,12 +197,14 @@ _unused_ids: list[str] = []
 
 
 def new_request_id() -> str:
-    """A random UUID (RFC 9562, version 4). Many are made at once, because each call to the system lets other threads
-    take the interpreter."""
+    """Return a random UUID (RFC 9562, version 4).
+
+    They are generated in batches, because each system call releases the GIL to other threads.
+    """
     if not _unused_ids:
         digits = bytearray(os.urandom(len(_PATTERN) * _AT_ONCE // 2).hex(), "ascii")
-        for place, character in enumerate(_PATTERN):
+        for position, character in enumerate(_PATTERN):
             if character != "x":
-                digits[place :: len(_PATTERN)] = character.encode() * _AT_ONCE
+                digits[position :: len(_PATTERN)] = character.encode() * _AT_ONCE
         _unused_ids.extend(digits.decode().split())
     return _unused_ids.pop()

@@ -14,15 +14,18 @@ _under_way = tasks.Group()
 
 
 def run_to_end(work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
-    """Start ``work``, and return a future for its result. It runs to its end even if the caller is cancelled."""
+    """Start ``work`` in a task that completes even if the caller is cancelled, and return a future for its result."""
     outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
     _under_way.begin(_run(work, outcome))
     return outcome
 
 
 async def _run(work: Coroutine[Any, Any, T], outcome: asyncio.Future[T]) -> None:
-    """The task itself never fails: it would keep the error, whose traceback leads back to the task if there was a time
-    limit. For the same reason, the traceback is without this function, which has the future."""
+    """Run ``work``, and pass its result or exception to the future ``outcome``.
+
+    The task itself never fails, to avoid a reference cycle: after a timeout, the error's traceback leads back to the
+    task. For the same reason, this frame, which references the future, is removed from the traceback.
+    """
     try:
         result = await work
     except asyncio.CancelledError:

@@ -60,7 +60,7 @@ class Wrapped:
 
 
 def has_content(response: Response) -> bool:
-    """Return whether a response has content that a client must not get directly if it has asked for wrapping.
+    """Return whether a response has content that a client must not get directly if it requested wrapping.
 
     Errors are never wrapped. Neither are responses that consist of a status, headers and warnings.
     """
@@ -76,8 +76,11 @@ def has_content(response: Response) -> bool:
 async def wrap(
     tenant: Tenant, view: View, response: Response, path: str, ttl: float, request_id: str, *, public: bool = False
 ) -> Response:
-    """Store ``response``, and return the one with its wrapping token. Raises InvalidRequest for a stream, and for a
-    large ``public`` response, with which a caller who has not logged in could fill the store."""
+    """Store ``response``, and return a response with its wrapping token.
+
+    Raises InvalidRequest for a stream, and for a large ``public`` response, with which an unauthenticated caller could
+    fill the store.
+    """
     if response.stream is not None:
         raise InvalidRequest("this response is a stream and cannot be wrapped: send the request without a wrapping TTL")
     accessor = response.auth["accessor"] if response.auth else response.accessor
@@ -85,8 +88,8 @@ async def wrap(
     text = jsontext.dumps(envelope(_as_data(response) if is_raw else response, request_id))
     if public and len(text) > _MAX_PUBLIC_BYTES:
         raise InvalidRequest("this response is too large to wrap without a login: request it without a wrapping TTL")
-    kept = Wrapped(text.decode(), path, tenant.clock.time(), max(1, int(ttl)), accessor, is_raw)
-    return await _keep(tenant, view, kept, tenant.namespace.token_id)
+    wrapped = Wrapped(text.decode(), path, tenant.clock.time(), max(1, int(ttl)), accessor, is_raw)
+    return await _keep(tenant, view, wrapped, tenant.namespace.token_id)
 
 
 def _as_data(raw: Response) -> Response:
@@ -111,14 +114,15 @@ def _from_data(data: Mapping[str, Any]) -> Response:
     )
 
 
-async def _keep(tenant: Tenant, view: View, kept: Wrapped, namespace: str) -> Response:
+async def _keep(tenant: Tenant, view: View, wrapped: Wrapped, namespace: str) -> Response:
+    """Create a wrapping token, store ``wrapped`` in its cubbyhole, and return the response with its wrap info."""
     entry, info = await issue(
-        tenant, view, WRAPPING_POLICY, kept.creation_path, kept.creation_ttl, kept.creation_time, namespace
+        tenant, view, WRAPPING_POLICY, wrapped.creation_path, wrapped.creation_ttl, wrapped.creation_time, namespace
     )
-    place, about = cubbyhole(entry.key), stored_fields(kept)
-    view.put(place + _RESPONSE, orjson.dumps({"response": about.pop("response")}))
-    view.put(place + _ABOUT, orjson.dumps(about))
-    info.wrapped_accessor = kept.wrapped_accessor
+    prefix, metadata = cubbyhole(entry.key), stored_fields(wrapped)
+    view.put(prefix + _RESPONSE, orjson.dumps({"response": metadata.pop("response")}))
+    view.put(prefix + _ABOUT, orjson.dumps(metadata))
+    info.wrapped_accessor = wrapped.wrapped_accessor
     return Response(wrap_info=info)
 
 
@@ -135,7 +139,7 @@ async def issue(
 
 
 async def look_up(tenant: Tenant, view: ReadView, token: str) -> tuple[TokenEntry, Wrapped]:
-    """The wrapping token with this text, and its stored response. Raises InvalidRequest."""
+    """Return a wrapping token's entry and its stored response. Raises InvalidRequest if it is not valid."""
     entry = await tenant.tokens.lookup(view, token)
     if entry is None or entry.policies != (WRAPPING_POLICY,):
         raise InvalidRequest(_INVALID)
@@ -143,10 +147,14 @@ async def look_up(tenant: Tenant, view: ReadView, token: str) -> tuple[TokenEntr
 
 
 async def check(tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
-    """Refuse requests to `ABOUT_ONE` with an invalid wrapping token, before the caller's token is checked, so that a
-    used-up token gets another error than one without permission. Returns the token if it is to be unwrapped and
-    represents a request waiting for approvals. Raises InvalidRequest, PermissionDenied if there is no token at all, and
-    Unavailable if the namespace of the wrapping token is locked."""
+    """Validate the wrapping token of a request to one of `WRAPPING_TOKEN_PATHS`.
+
+    This runs before the caller's token is checked, so that a used token gets a different error than missing
+    permissions. Returns the token if it is a control group token that is being unwrapped.
+
+    Raises InvalidRequest if it is invalid, PermissionDenied if there is no token, and Unavailable if its namespace is
+    locked.
+    """
     token = token_of(incoming)
     entry = await tenant.tokens.lookup(tenant.store, token)
     if entry is not None:
@@ -158,15 +166,18 @@ async def check(tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
 
 
 def refusal(incoming: Incoming) -> CaveauError:
-    """The error for a request whose own token is not valid. If it is a wrapping token that passed `check`, another
-    request has used it in the meantime, and the client must learn that."""
+    """Return the error for a request whose own token is not valid.
+
+    If it is a wrapping token that passed `check_wrapping_token`, another request has used it in the meantime, and the
+    client must be told.
+    """
     if incoming.path in ABOUT_ONE and token_of(incoming) == incoming.token:
         return InvalidRequest(_INVALID)
     return PermissionDenied(_INVALID_TOKEN) if incoming.outcome.invalid_token else PermissionDenied()
 
 
 def token_of(incoming: Incoming) -> str:
-    """The wrapping token in a request: its parameter, or else the caller's token. Raises PermissionDenied."""
+    """Return the ``token`` parameter of a request, or else the caller's token. Raises PermissionDenied."""
     token = incoming.data.get("token")
     if token is None:
         if not incoming.token:
@@ -180,30 +191,30 @@ def token_of(incoming: Incoming) -> str:
 
 
 async def contents(view: ReadView, entry: TokenEntry) -> Wrapped:
-    """The stored response of a wrapping token; raises InvalidRequest."""
-    place = cubbyhole(entry.key)
-    response, about = await view.get(place + _RESPONSE), await view.get(place + _ABOUT)
-    if response is None or about is None:
+    """Load the stored response of a wrapping token. Raises InvalidRequest if there is none."""
+    prefix = cubbyhole(entry.key)
+    response, metadata = await view.get(prefix + _RESPONSE), await view.get(prefix + _ABOUT)
+    if response is None or metadata is None:
         raise InvalidRequest(_INVALID)
-    return from_stored(Wrapped, orjson.loads(response) | orjson.loads(about))
+    return from_stored(Wrapped, orjson.loads(response) | orjson.loads(metadata))
 
 
 async def rewrap(tenant: Tenant, view: View, token: str) -> Response:
-    """Move the response of ``token`` to a new wrapping token. The same lifetime starts again."""
-    entry, kept = await look_up(tenant, view, token)
+    """Move the response of ``token`` to a new wrapping token, and restart its TTL."""
+    entry, wrapped = await look_up(tenant, view, token)
     await tenant.tokens.trees.revoke(view, entry.key)
-    fresh = replace(kept, creation_time=tenant.clock.time())
+    fresh = replace(wrapped, creation_time=tenant.clock.time())
     return await _keep(tenant, view, fresh, entry.namespace)
 
 
-async def unwrapped(req: CoreRequest, kept: Wrapped) -> Response:
-    """Return the stored response as the response to this request. It is wrapped again if the request asks for that."""
+async def unwrapped(req: CoreRequest, wrapped: Wrapped) -> Response:
+    """Return the stored response as the response to this request, wrapping it again if that is requested."""
     ttl = req.incoming.wrap_ttl
     if ttl:
         path, now = req.incoming.path, req.tenant.clock.time()
-        again = replace(kept, creation_path=path, creation_time=now, creation_ttl=max(1, int(ttl)))
-        return await _keep(req.tenant, req.root, again, req.tenant.namespace.token_id)
-    answer: dict[str, Any] = jsontext.loads(kept.response.encode())
-    if kept.raw:
-        return _from_data(answer["data"])
-    return Response(data=answer | {"request_id": req.id}, bare=True)
+        rewrapped = replace(wrapped, creation_path=path, creation_time=now, creation_ttl=max(1, int(ttl)))
+        return await _keep(req.tenant, req.root, rewrapped, req.tenant.namespace.token_id)
+    body: dict[str, Any] = jsontext.loads(wrapped.response.encode())
+    if wrapped.raw:
+        return _from_data(body["data"])
+    return Response(data=body | {"request_id": req.id}, bare=True)

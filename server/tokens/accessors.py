@@ -1,8 +1,7 @@
-"""Accessors of tokens. An accessor is the encrypted key of its token, so each can be computed from the other, and
-nothing is stored.
+"""Token accessors. An accessor is the encrypted key of its token, so each can be computed from the other.
 
-An accessor reveals nothing about the key, and nobody else can create one. Tokens of a Vault or OpenBao server whose
-data was taken over keep their random accessors, which `TokenStore` looks up in a table.
+Nothing is stored. An accessor reveals nothing about the key, and cannot be forged. Tokens migrated from Vault or
+OpenBao keep their random accessors, which `TokenStore` looks up in a table.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _RANDOM = re.compile(r"([0-9A-Za-z]{24}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12
 
 
 def is_random(accessor: str) -> bool:
-    """Whether this is an accessor of Vault or OpenBao, which must be looked up."""
+    """Return whether this is a Vault or OpenBao accessor, which must be looked up."""
     return _RANDOM.fullmatch(accessor) is not None
 
 
@@ -33,11 +32,11 @@ class Accessors:
         self._encrypt, self._decrypt = cipher.encryptor().update, cipher.decryptor().update
 
     def of(self, key: str) -> str:
-        """The accessor for a key: 32 hex digits, plus the key's suffix (``.<id>`` of a namespace)."""
+        """Return the accessor for a token key: 32 hex digits, plus the key's namespace suffix (``.<id>``)."""
         return self._encrypt(bytes.fromhex(key[:_DIGITS])).hex() + key[_DIGITS:]
 
     def key(self, accessor: str) -> str:
-        """The key for an accessor, even if no such token exists; empty if the accessor is malformed."""
+        """Return the token key for an accessor, even if no such token exists, or an empty string if it is malformed."""
         if not _ACCESSOR.fullmatch(accessor):
             return ""
         return self._decrypt(bytes.fromhex(accessor[:_DIGITS])).hex() + accessor[_DIGITS:]

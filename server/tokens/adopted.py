@@ -1,8 +1,8 @@
-"""The texts of tokens that a Vault or OpenBao server has issued, whose data was taken over.
+"""Decodes tokens that were issued by a Vault or OpenBao server whose data was migrated.
 
-A service token is stored like any other. Clients of Vault since 1.10 do not have its id but a longer text that contains
-it. A batch token is still encrypted by the keyring of the old server, whose keys are kept at ``sys/token/batch-keys``
-of each namespace. They are not needed for anything else.
+A service token is stored like any other. Since Vault 1.10, clients hold a longer token that contains its ID. A batch
+token is still encrypted with the old server's keyring, whose keys are kept at ``sys/token/batch-keys`` in each
+namespace for this purpose only.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ LONGEST_ID = 35
 _NANOSECONDS = 1_000_000_000
 _OIDC = "oidc/provider/"
 """The path of access tokens of the OIDC provider begins with this. They only give access to userinfo."""
-_HEAD, _NONCE = 5, 12  # bytes: the term of the key and a version; a nonce
+_HEAD, _NONCE = 5, 12  # bytes: the key term and version; the nonce
 
 
 class _SignedToken(Message):
@@ -58,10 +58,10 @@ class _BatchToken(Message):
 
 
 def id_in(text: str) -> str:
-    """The id of a token, given a text that is longer than `LONGEST_ID`: one with the signature of a Vault server, or a
-    JSON web token with a wrapping token. Other texts are ids themselves.
+    """Extract the token ID from a signed Vault token or a JWT wrapping token. Any other text is returned unchanged.
 
-    Nobody gains anything with a wrong signature, since the id alone is accepted too. So the signatures are ignored.
+    Only call this for tokens longer than `MAX_TOKEN_ID_LENGTH`. Signatures are not verified: forging one gains nothing,
+    since the bare ID is accepted too.
     """
     try:
         if text.startswith("hvs."):
@@ -79,20 +79,23 @@ def decoded(text: str) -> bytes:
 
 
 def batch_keys(prefix: str) -> str:
-    """Where the keys for old batch tokens of a namespace are stored, given the prefix of its keys."""
+    """Return the storage key of the old batch token keys, in the namespace with the storage ``prefix``."""
     return f"{prefix}sys/token/batch-keys"
 
 
 def dump_keys(keys: Mapping[int, bytes]) -> bytes:
-    """The stored form of keys, by their terms."""
+    """Serialize encryption keys by their term."""
     return orjson.dumps({str(term): base64.b64encode(key).decode() for term, key in keys.items()})
 
 
 async def open_batch(
     view: ReadView, prefix: str, namespace: str, sealed: bytes, hash_: Callable[[str], str]
 ) -> TokenEntry | None:
-    """The batch token with these contents, if an old server has issued it for the namespace with this ``prefix`` of its
-    keys and this id. ``hash_`` converts the id of its parent."""
+    """Decrypt a batch token that the old server issued, or return None if it is not valid for this namespace.
+
+    ``prefix`` is the namespace's storage prefix, and ``namespace`` its ID. ``hash_`` converts the parent's ID to its
+    key.
+    """
     raw = await view.get(batch_keys(prefix))
     key = None if raw is None else orjson.loads(raw).get(str(int.from_bytes(sealed[:4], "big")))
     if key is None:
@@ -105,6 +108,9 @@ async def open_batch(
 
 
 def _entry(plain: bytes, namespace: str, hash_: Callable[[str], str]) -> TokenEntry | None:
+    """Convert the plaintext of a Vault batch token to an entry. Return None for another namespace or an unsupported
+    kind.
+    """
     token = _BatchToken.decode(plain)
     if token.namespace_id not in ((namespace,) if namespace else ("", "root")):
         return None

@@ -51,14 +51,14 @@ class EntityIndex:
 async def _scan(store: ReadView, prefix: str) -> dict[str, list[str]]:
     """Return the keys of the tokens that are missing from the index, by entity id."""
     missing: dict[str, list[str]] = {}
-    folder, after, slices = f"{prefix}sys/token/id/", "", Slices()
+    folder, after, yielder = f"{prefix}sys/token/id/", "", Slices()
     while keys := await store.list(folder, after, _PAGE_SIZE):
         for key in keys:
             if (raw := await store.get(folder + key)) is not None:
                 token = TokenEntry.load(key, raw)
                 if token.entity_id and await store.get(_index_key(token)) is None:
                     missing.setdefault(token.entity_id, []).append(key)
-            await slices.next()
+            await yielder.next()
         after = keys[-1]
     return missing
 

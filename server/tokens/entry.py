@@ -16,22 +16,23 @@ from ...framework.stored_record import needed
 
 _NUM_USES = "num_uses"
 BROWSER = "browser?"
-"""Name of a later field: see ``TokenEntry.browser``."""
+"""Key in ``TokenEntry.later``: see ``TokenEntry.browser``."""
 CREATOR = "creator?"
-"""Name of a later field: see ``TokenEntry.creator``."""
+"""Key in ``TokenEntry.later``: see ``TokenEntry.creator``."""
 ROOT_POLICY = "root"
 ROOT_PATH = "auth/token/root"
 """Path of root tokens that the server creates at initialization and with generate-root."""
 
 
 class TokenEntry(NamedTuple):
-    """A token without its text. Times are in seconds since the epoch, lifetimes in seconds; 0 means none.
+    """A stored token, without its secret value. Times are in seconds since the epoch, TTLs in seconds; 0 means none.
 
-    A NamedTuple, since each login creates one, and a frozen dataclass with so many fields takes three times as long.
+    This is a NamedTuple because each login creates one, and a frozen dataclass with so many fields is three times
+    slower.
 
-    It is stored as a list, which is shorter than with names. Servers of all versions read these lists, and clients have
-    them in their batch tokens, so their fields are fixed. New fields are in ``later``, with names that follow the rules
-    of ``framework/stored_record.py``.
+    It is serialized as a list, which is shorter than an object. Servers of all versions read these lists, and batch
+    tokens contain them, so the fields are fixed. New fields go into ``later``, with names that follow the rules of
+    ``framework/stored_record.py``.
     """
 
     accessor: str = ""
@@ -52,25 +53,28 @@ class TokenEntry(NamedTuple):
     entity_id: str = ""
     expire_time: float = 0.0
     last_renewal: float = 0.0
-    namespace: str = ""  # ``Namespace.token_id``: the token is valid there and below, and ends with it
+    namespace: str = ""  # ``Namespace.token_id``; valid there and in descendants, and revoked with it
     internal: Mapping[str, Any] = NOTHING  # data for the auth method that issued the token
     login_role: str = ""  # role of the login; only set if a quota for roles of the auth method needs it
-    lease: str = ""  # lease id that another server has given to the token; otherwise it follows from other fields
+    lease: str = ""  # lease ID of a migrated token; otherwise it is derived from other fields
     later: Mapping[str, Any] = NOTHING  # fields that were added later, by their names in the store
-    key: str = ""  # hash of the token's text; empty for a batch token
+    key: str = ""  # hash of the token; empty for a batch token
 
     @property
     def browser(self) -> str:
-        """The browser in which somebody has logged in, such as "Firefox on Android". Empty for programs."""
+        """The browser that was used to log in, such as "Firefox on Android". Empty for other clients."""
         browser: str = self.later.get(BROWSER, "")
         return browser
 
     @property
     def creator(self) -> tuple[str, str] | None:
-        """The entity in a parent namespace that has created the token, or a token above it in its tree: its id, and the
-        ``Namespace.token_id`` of its namespace. It gives the token no policies, but the token ends with its access."""
-        found = self.later.get(CREATOR)
-        return None if found is None else (found[0], found[1])
+        """The entity ID and ``Namespace.token_id`` of a parent namespace's entity that created this token or an
+        ancestor.
+
+        That entity contributes no policies, but the token stops working if the entity is disabled or deleted.
+        """
+        value = self.later.get(CREATOR)
+        return None if value is None else (value[0], value[1])
 
     @property
     def is_root(self) -> bool:
@@ -104,7 +108,7 @@ class TokenEntry(NamedTuple):
 
     @classmethod
     def load(cls, key: str, raw: bytes) -> TokenEntry:
-        values: list[Any] = [tuple(each) if isinstance(each, list) else each for each in orjson.loads(raw)]
+        values: list[Any] = [tuple(value) if isinstance(value, list) else value for value in orjson.loads(raw)]
         entry = cls(*values)._replace(key=key)
         if _NUM_USES in entry.later:
             later = dict(entry.later)
@@ -112,21 +116,21 @@ class TokenEntry(NamedTuple):
         return entry
 
     def allows_address(self, address: str) -> bool:
-        """Whether a request from ``address`` may use the token."""
+        """Return whether a request from ``address`` may use the token."""
         return not self.bound_cidrs or address_in(address, self.bound_cidrs)
 
 
 @lru_cache(1024)
 def _client_id(policies: tuple[str, ...], namespace: str) -> str:
-    """The client id of a token without an entity, as Vault derives it."""
+    """Derive the client ID of a token without an entity, as Vault does."""
     text = "\x7f".join(sorted(policies)) + "\x00" + (namespace or "root")
     return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
 
 
 def lease_id(entry: TokenEntry) -> str:
-    """The lease id of a token. Empty for tokens without a lease: the server's own root tokens, and batch tokens.
+    """Return the lease ID of a token, or an empty string for batch tokens and server-generated root tokens.
 
-    The creation time is before the key, so that tokens created together are stored together.
+    The creation time precedes the key, so that tokens created together are stored together.
     """
     if entry.path == ROOT_PATH or not entry.key:
         return ""
@@ -134,8 +138,7 @@ def lease_id(entry: TokenEntry) -> str:
 
 
 def key_of_lease(id_: str, record: bytes) -> str:
-    """The key of the token to which a lease belongs, given the lease's id and record. Empty if the lease is that of a
-    secret."""
+    """Return the token key for a token's lease, given its ID and record, or an empty string for a secret's lease."""
     if record.startswith(b"{"):
         return ""
     return record.decode() or id_.rpartition("/")[2][13:]

@@ -2,8 +2,8 @@
 
 The first transaction deletes the revoked token, and as many of its descendants as fit. If there are more, the deleted
 tokens that still have children form the *frontier*. It is stored in ``sys/token/ending/`` of the root namespace, with
-one key per token, so that the work continues after a crash. It is also kept in memory: descendants of the frontier are
-refused as if they were already deleted.
+one key per token, so that the work resumes after a crash. It is also kept in memory: descendants of the frontier are
+rejected as if they were already deleted.
 """
 
 from __future__ import annotations
@@ -38,7 +38,9 @@ _AGAIN_SECONDS = 5.0
 
 @dataclass(slots=True, eq=False)
 class _Tree:
-    """An unfinished revocation. ``left`` is its part of the frontier. With ``spare``, the children become orphans."""
+    """An unfinished revocation. ``remaining`` is its part of the frontier. With ``orphan_children``, children are
+    kept.
+    """
 
     root: str
     spare: bool
@@ -60,7 +62,7 @@ class StoredTokens(Protocol):
 
 
 class TokenTrees:
-    """Descendants of revoked tokens in all namespaces. ``frontier`` contains keys of tokens, the newest last."""
+    """Revokes token trees in all namespaces. ``frontier`` is keyed by token key, with the newest last."""
 
     def __init__(self, tokens: StoredTokens) -> None:
         self._tokens = tokens
@@ -69,7 +71,7 @@ class TokenTrees:
         self._more = asyncio.Event()
 
     async def open(self, store: Store) -> None:
-        """Continue revocations from before the server was sealed or crashed."""
+        """Resume the revocations that were interrupted by a seal or a crash."""
         for key in await store.list(ENDING):
             self._moved(_Tree(key, await store.get(ENDING + key) == _SPARE), key, [key])
         await self._tokens.disabled.load(store)
@@ -81,15 +83,15 @@ class TokenTrees:
         await self._tokens.disabled.load(store)
 
     def close(self) -> None:
-        """Wake up all callers of ``ended``, since the work stops here."""
+        """Wake up all callers of ``wait_until_revoked``, because no more work will be done."""
         for tree in self._trees.values():
             tree.ended.set()
 
     async def revoke(self, view: View, key: str, *, spare_children: bool = False, most: int = _MOST) -> bool:
-        """Delete a token and everything that depends on it. Returns False if it does not exist.
+        """Delete a token and everything that depends on it. Return False if it does not exist.
 
-        Its descendants are revoked too; with ``spare_children``, its children become orphans instead. Up to ``most`` of
-        them are processed in this transaction, the others in the background after its commit.
+        Its descendants are revoked too, unless ``orphan_children`` is set. Up to ``limit`` of them are processed in
+        this transaction, and the rest in the background after the commit.
         """
         began = perf_counter()
         first = await self._tokens.by_key(view, key)
@@ -108,24 +110,25 @@ class TokenTrees:
                 raise Sealed
 
     async def outside(self, view: ReadView, entry: TokenEntry | None) -> TokenEntry | None:
-        """Returns ``entry``, or None if it descends from the frontier or from a token of a disabled mount. Only needed
-        while ``TokenStore.is_revoking``."""
-        slices, at = Slices(), entry
-        while at is not None:
-            if self._tokens.disabled.covers(at):
+        """Return ``entry``, or None if it or an ancestor is being revoked, including through a disabled mount.
+
+        This check is only needed while ``TokenStore.is_revoking``.
+        """
+        yielder, current = Slices(), entry
+        while current is not None:
+            if self._tokens.disabled.covers(current):
                 return None
-            if not at.parent:
+            if not current.parent:
                 break
-            tree = self.frontier.get(at.parent)
+            tree = self.frontier.get(current.parent)
             if tree is not None and not tree.spare:
                 return None
-            at = await self._tokens.by_key(view, at.parent)
-            await slices.next()
+            current = await self._tokens.by_key(view, current.parent)
+            await yielder.next()
         return entry
 
     async def work(self, store: Store) -> None:
-        """Process the frontier forever. The newest token is first, so that the frontier is never longer than the trees
-        are deep."""
+        """Process the frontier in the background, newest token first, so that its size is bounded by the tree depth."""
         while True:
             if not self.frontier:
                 self._more.clear()
@@ -140,50 +143,53 @@ class TokenTrees:
                 self.frontier = {key: self.frontier.pop(key), **self.frontier}
                 await asyncio.sleep(_AGAIN_SECONDS)
 
-    async def _end(self, view: View, tree: _Tree, key: str, first: TokenEntry | None = None, most: int = _MOST) -> None:
-        """Delete the ``first`` token, and process up to ``most`` descendants of ``key``."""
-        tokens, slices, doomed = self._tokens, Slices(), [] if first is None else [first]
-        spared: list[TokenEntry] = []
-        pointers, left, parents = list[str](), list[str](), [key]
+    async def _end(
+        self, view: View, tree: _Tree, key: str, first: TokenEntry | None = None, limit: int = _MOST
+    ) -> None:
+        """Delete the ``first`` token, process up to ``limit`` descendants of ``key``, and update the frontier."""
+        tokens, yielder, to_delete = self._tokens, Slices(), [] if first is None else [first]
+        to_orphan: list[TokenEntry] = []
+        pointers, remaining, parents = list[str](), list[str](), [key]
         # Read everything before writing, since listing in a transaction takes longer the more it has written.
         while parents:
             parent = parents.pop()
             folder = tokens.children(parent)
-            room = most - len(pointers)
-            names = await view.list(folder, limit=room + 1)
-            if len(names) > room:
-                left.append(parent)
-            for name in names[:room]:
+            capacity = limit - len(pointers)
+            names = await view.list(folder, limit=capacity + 1)
+            if len(names) > capacity:
+                remaining.append(parent)
+            for name in names[:capacity]:
                 pointers.append(folder + name)
                 child = await tokens.by_key(view, name)
                 if child is not None and tree.spare:
-                    spared.append(child)
+                    to_orphan.append(child)
                 elif child is not None:
-                    doomed.append(child)
+                    to_delete.append(child)
                     parents.append(name)
-                await slices.next()
-            await slices.next()
+                await yielder.next()
+            await yielder.next()
         for cleanup in tokens.on_revoke:
-            await cleanup(view, doomed)
+            await cleanup(view, to_delete)
         for pointer in pointers:
             view.delete(pointer)
-        for entry in spared:
+        for entry in to_orphan:
             tokens.put(view, entry._replace(parent=""))
-        for entry in doomed:
+        for entry in to_delete:
             tokens.remove(view, entry)
-        if key in self.frontier and key not in left:
+        if key in self.frontier and key not in remaining:
             view.delete(ENDING + key)
-        for each in left:
-            if each not in self.frontier:
-                view.put(ENDING + each, _SPARE if tree.spare else b"")
-        if left or tree.left:
-            on_commit(view, lambda: self._moved(tree, key, left))
+        for pending_key in remaining:
+            if pending_key not in self.frontier:
+                view.put(ENDING + pending_key, _SPARE if tree.spare else b"")
+        if remaining or tree.left:
+            on_commit(view, lambda: self._moved(tree, key, remaining))
 
-    def _moved(self, tree: _Tree, done: str, left: Sequence[str]) -> None:
+    def _moved(self, tree: _Tree, done: str, remaining: Sequence[str]) -> None:
+        """Replace ``done`` with ``remaining`` in the frontier, and signal completion if the tree has no keys left."""
         self.frontier.pop(done, None)
         tree.left.discard(done)
-        tree.left.update(left)
-        self.frontier.update((key, tree) for key in left)
+        tree.left.update(remaining)
+        self.frontier.update((key, tree) for key in remaining)
         if tree.left:
             self._trees[tree.root] = tree
             self._more.set()
@@ -193,8 +199,10 @@ class TokenTrees:
 
 
 class DisabledMounts:
-    """The disabled auth mounts with tokens that are not deleted yet, in all namespaces. These tokens are refused
-    immediately, and deleted in the background if there are many."""
+    """The disabled auth mounts, in all namespaces, whose tokens have not been deleted yet.
+
+    Those tokens are rejected immediately, and deleted in the background if there are many.
+    """
 
     def __init__(self) -> None:
         self._until: dict[str, dict[str, int]] = {}  # milliseconds, by id of the namespace and by mount point
@@ -203,45 +211,50 @@ class DisabledMounts:
         return bool(self._until)
 
     async def load(self, view: ReadView) -> None:
-        found: dict[str, dict[str, int]] = {}
+        cutoffs: dict[str, dict[str, int]] = {}
         for name in await view.list(DISABLED):
             if (raw := await view.get(DISABLED + name)) is not None:
                 namespace, _, point = name.partition(".")
-                found.setdefault(namespace, {})[unescape(point)] = int(raw)
-        self._until = found
+                cutoffs.setdefault(namespace, {})[unescape(point)] = int(raw)
+        self._until = cutoffs
 
     def add(self, view: View, namespace: Namespace, point: str, now: float) -> float:
-        """Refuse all tokens that the mount at ``point`` has issued. Returns the time until which it has done so, for
-        ``remove``. A new mount at the same point can issue tokens immediately."""
+        """Invalidate all tokens that the mount at ``point`` has issued, and return the cutoff time for ``remove``.
+
+        A new mount at the same point can issue tokens immediately.
+        """
         until = max(int(now * 1000), self._until.get(namespace.id, {}).get(point, 0) + 1)
         view.put(self._key(namespace, point), b"%d" % until)
         on_commit(view, lambda: self._until.setdefault(namespace.id, {}).update({point: until}))
         return (until + 0.5) / 1000
 
     async def remove(self, txn: Transaction, namespace: Namespace, point: str, until: float) -> None:
-        """Called when the tokens are deleted."""
+        """Drop the record of a disabled mount once its tokens are deleted."""
         key = self._key(namespace, point)
         if await txn.get(key) == b"%d" % int(until * 1000):  # otherwise another mount was disabled there
             txn.delete(key)
             txn.on_commit(lambda: self._forget(namespace.id, point))
 
     def forget(self, view: View, namespace: Namespace) -> None:
-        """Called when a namespace is deleted with all its tokens."""
+        """Drop the records of a namespace that is being deleted with all its tokens."""
         for point in self._until.pop(namespace.id, {}):
             view.delete(self._key(namespace, point))
 
     def covers(self, token: TokenEntry) -> bool:
-        """Whether a token is from one of these mounts. Batch tokens cannot be revoked."""
+        """Return whether a disabled mount issued the token. Always false for batch tokens, which cannot be revoked."""
         return token.type != "batch" and int(token.creation_time * 1000) <= self._last(token)
 
     def later(self, token: TokenEntry) -> TokenEntry:
-        """Give a new token a creation time after those of a former mount at the same point, even if the clock was set
-        back."""
+        """Move a new token's creation time past the cutoff of a former mount at its path, in case the clock was set
+        back.
+        """
         last = self._last(token)
         return token._replace(creation_time=(last + 1.5) / 1000) if int(token.creation_time * 1000) <= last else token
 
     def _last(self, token: TokenEntry) -> int:
-        """The last time, in milliseconds, at which a disabled mount has issued tokens with this path; -1: never."""
+        """Return the latest cutoff in milliseconds of the disabled mounts for the token's path, or -1 if there is
+        none.
+        """
         points = self._until.get(token.namespace or ROOT.id, {})
         return max((until for point, until in points.items() if token.path.startswith(point)), default=-1)
 

@@ -1,14 +1,14 @@
-"""Tokens: how they are stored, found, used, renewed and revoked.
+"""The token store: creates, looks up, renews and revokes tokens.
 
-The text of a token is never stored. Its entry is at ``sys/token/id/<hash>``, where the hash is keyed with a salt of the
-server. ``parent/`` and the expiry index refer to the token by this hash, and its accessor is derived from it. A batch
-token contains its own entry, encrypted by the barrier; nothing is stored for it.
+The token itself (``text`` in this package) is never stored. Its entry is at ``sys/token/id/<hash>``, where the hash is
+keyed with the server's salt. ``parent/`` and the expiry index refer to the token by this hash, its *key*, and its
+accessor is derived from it. A batch token contains its own entry, encrypted by the barrier; nothing is stored for it.
 
-Outside the root namespace, a token's text, accessor and hash end in ``.<id>`` of its namespace, and its data is stored
-below the namespace's keys. Tokens of namespaces that do not exist are invalid.
+Outside the root namespace, a token, its accessor and its key end in ``.<id>`` of its namespace, and its data is stored
+under the namespace's prefix. Tokens of namespaces that do not exist are invalid.
 
-Tokens of a Vault or OpenBao server whose data was taken over keep their texts, accessors and lease ids. ``accessor/``
-has the keys of these tokens by their accessors. ``adopted`` reads their texts.
+Tokens migrated from Vault or OpenBao keep their values, accessors and lease IDs. ``accessor/`` maps their accessors to
+their keys, and ``adopted`` decodes them.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ class TokenStore:
         return bool(self.trees.frontier or self.disabled)
 
     def hash(self, text: str) -> str:
-        """The key of a token: a keyed BLAKE2b hash (RFC 7693) with 128 bits in hex, and ``.<id>`` of its namespace."""
+        """Return a token's key: a 128-bit keyed BLAKE2b hash (RFC 7693) in hex, plus ``.<id>`` of its namespace."""
         if len(text) > LONGEST_ID:
             text = adopted.id_in(text)
         keyed = self._keyed.copy()
@@ -113,18 +113,18 @@ class TokenStore:
         return f"{hashed}.{id_}" if self._namespaces and (id_ := self.namespace_of(text)) else hashed
 
     def namespace_of(self, text: str) -> str:
-        """Id of the namespace in a token's text; ``""`` for the root namespace."""
+        """Return the namespace ID in a token's suffix, or ``""`` for the root namespace."""
         dot = text.rfind(".")
         return text[dot + 1 :] if dot >= _SHORTEST and text[dot + 1 :] in self._namespaces else ""
 
     def record(self, key: str) -> str:
-        """The storage key of the token with this hash."""
+        """Return the storage key of the token with this hash."""
         return _at("id", key)
 
     async def lookup(self, view: ReadView, text: str) -> TokenEntry | None:
-        """The valid token with this text. Returns None if it does not exist, is expired, used up or being revoked.
+        """Look up a client token. Return None if it does not exist, or is expired, used up or being revoked.
 
-        Raises StoredByNewer if it is restricted in a way that only later versions know.
+        Raises StoredByNewer if it has a restriction that only later versions understand.
         """
         if text.startswith(BATCH_PREFIX):
             return await self._open_batch(view, text)
@@ -138,12 +138,12 @@ class TokenStore:
         return await self.trees.outside(view, entry) if self.is_revoking else entry
 
     async def by_key(self, view: ReadView, key: str) -> TokenEntry | None:
-        """The token with this hash, expired or not."""
+        """Return the token with this hash, even if it has expired, or None."""
         raw = await view.get(_at("id", key))
         return None if raw is None else self._decoded(key, raw)
 
     async def by_accessor(self, view: ReadView, accessor: str) -> TokenEntry | None:
-        """The valid token with this accessor."""
+        """Return the valid token with this accessor, or None."""
         _, dot, namespace = accessor.partition(".")
         if dot and namespace not in self._namespaces:
             return None
@@ -157,36 +157,37 @@ class TokenStore:
         return await self.trees.outside(view, entry) if self.is_revoking else entry
 
     def _live(self, entry: TokenEntry | None) -> TokenEntry | None:
+        """Return ``entry``, or None if it is expired or used up."""
         if entry is None or entry.num_uses < 0 or (entry.expire_time and entry.expire_time <= self._clock.time()):
             return None
         return entry
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
-        """The accessors of all stored tokens in a namespace."""
-        folder, kept = _place(namespace.prefix, "accessor"), dict[str, str]()
+        """List the accessors of all stored tokens in a namespace."""
+        folder, migrated = _place(namespace.prefix, "accessor"), dict[str, str]()
         for accessor in await view.list(folder):
-            kept[(await view.get(folder + accessor) or b"").decode()] = accessor
-        return [kept.get(key) or self._accessors.of(key) for key in await view.list(_place(namespace.prefix, "id"))]
+            migrated[(await view.get(folder + accessor) or b"").decode()] = accessor
+        return [migrated.get(key) or self._accessors.of(key) for key in await view.list(_place(namespace.prefix, "id"))]
 
     async def create(self, view: View, entry: TokenEntry, text: str = "") -> tuple[TokenEntry, str]:
-        """Store a new token and return its text: ``text``, or a random one if that is empty.
+        """Store and index a new token, and return its entry and value: ``text``, or a random one if that is empty.
 
-        It expires after its ``creation_ttl``. This also writes the expiry index. A batch token is only encoded, without
-        what only serves renewals. Raises InvalidRequest if the text is already in use.
+        It expires after its ``creation_ttl``. A batch token is only encoded, without the fields for renewal. Raises
+        InvalidRequest if ``text`` is already in use.
         """
-        end = f".{entry.namespace}" if entry.namespace else ""
+        suffix = f".{entry.namespace}" if entry.namespace else ""
         if entry.creation_ttl:
             entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
         if entry.type == "batch":
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
-            return entry, BATCH_PREFIX + for_url(self._barrier.encrypt(_BATCH_KEY, entry.dump())) + end
+            return entry, BATCH_PREFIX + for_url(self._barrier.encrypt(_BATCH_KEY, entry.dump())) + suffix
         began = perf_counter()
         random = not text
-        text = text or SERVICE_PREFIX + random_id() + end
+        text = text or SERVICE_PREFIX + random_id() + suffix
         key = self.hash(text)
         prefix = prefix_of(key)
-        place = _place(prefix, "id") + key
-        if not random and await view.get(place) is not None:
+        storage_key = _place(prefix, "id") + key
+        if not random and await view.get(storage_key) is not None:
             raise InvalidRequest("cannot create a token with a duplicate ID")
         entry = TokenEntry(self._accessors.of(key), *entry[1:-1], key)
         if self.disabled:
@@ -198,7 +199,7 @@ class TokenStore:
         return entry, text
 
     def adopt(self, view: View, entry: TokenEntry) -> None:
-        """Store a token that another server has issued, with its ``key``. Its accessor and its lease id stay."""
+        """Store a migrated token under its ``key``, keeping its accessor and lease ID."""
         if is_random(entry.accessor):
             view.put(_at("accessor", entry.accessor), entry.key.encode(), new=True)
         else:
@@ -234,22 +235,23 @@ class TokenStore:
         if entry is None:
             return None
         if entry.num_uses > 0:
-            left = entry.num_uses - 1
-            entry = entry._replace(num_uses=left or -1)
+            remaining = entry.num_uses - 1
+            entry = entry._replace(num_uses=remaining or -1)
             self.put(view, entry)
         return entry
 
     async def end_spent(self, view: View, key: str) -> None:
+        """Revoke a token if it has no uses left."""
         entry = await self.by_key(view, key)
         if entry is not None and entry.num_uses < 0:
             await self.trees.revoke(view, key)
 
     def children(self, key: str) -> str:
-        """The prefix under which the children of a token are recorded."""
+        """Return the storage prefix under which the children of a token are recorded."""
         return f"{_at('parent', key)}/"
 
     def remove(self, view: View, entry: TokenEntry) -> None:
-        """Delete what is stored of one token; its children and what its text opens are left."""
+        """Delete one token's entry and index entries, but not its children, cubbyhole or leases."""
         view.delete(_at("id", entry.key))
         self.by_entity.remove(view, entry)
         if is_random(entry.accessor):
@@ -268,33 +270,36 @@ class TokenStore:
             await self.trees.revoke(view, key, most=_FEW)
 
     async def tidy(self, store: Store, namespace: Namespace) -> tuple[int, int]:
-        """Delete a namespace's references to deleted tokens, each in its own transaction, and their cubbyholes. Returns
-        the numbers of both."""
-        removed = areas = 0
+        """Delete a namespace's child pointers and cubbyholes of deleted tokens, and return the number of each.
+
+        Each pointer is deleted in its own transaction.
+        """
+        removed = cubbyhole_count = 0
         parents = _place(namespace.prefix, "parent")
         for folder in await store.list(parents):
             for child in await store.list(parents + folder):
                 removed += await self._forget(store, parents + folder + child, child)
-        for area in await store.list(cubbyholes(namespace)):
-            if await self.by_key(store, area.rstrip("/")) is None:
-                await clear(store, cubbyholes(namespace) + area)
-                areas += 1
+        for name in await store.list(cubbyholes(namespace)):
+            if await self.by_key(store, name.rstrip("/")) is None:
+                await clear(store, cubbyholes(namespace) + name)
+                cubbyhole_count += 1
             await asyncio.sleep(0)
-        return removed, areas
+        return removed, cubbyhole_count
 
     async def _forget(self, store: Store, pointer: str, key: str) -> bool:
         """Delete ``pointer`` unless its token exists."""
 
-        async def forget(txn: Transaction) -> bool:
+        async def delete_pointer(txn: Transaction) -> bool:
             if await self.by_key(txn, key) is not None:
                 return False
             txn.delete(pointer)
             return True
 
         await asyncio.sleep(0)  # give other requests a turn
-        return await self.by_key(store, key) is None and await store.run(forget)
+        return await self.by_key(store, key) is None and await store.run(delete_pointer)
 
     async def _open_batch(self, view: ReadView, text: str) -> TokenEntry | None:
+        """Decrypt a native or migrated batch token. Return None if it or its parent is not valid."""
         body, _, namespace = text.partition(".")[2].partition(".")
         if namespace and namespace not in self._namespaces:
             return None
@@ -316,7 +321,7 @@ class TokenStore:
 
 @lru_cache(256)
 def _at(kind: str, key: str) -> str:
-    """The storage key of a token's entry of this kind."""
+    """Return the storage key of a token's entry of this kind."""
     return _place(prefix_of(key), kind) + key
 
 

@@ -1,5 +1,5 @@
-"""Webhooks: events are posted to other servers, with a signature.
+"""Webhooks: signed events that are posted to other servers.
 
-``webhook`` is the record of a webhook, with its signature. ``delivery`` posts the events of one, and ``webhooks``
-chooses and stores events for all of them. ``gate`` is about permissions.
+``webhook`` defines the stored record and the signature. ``delivery`` posts the events of one webhook, ``webhooks``
+selects and queues events for all of them, and ``authorization`` checks the owner's permissions.
 """

@@ -1,4 +1,4 @@
-"""Posts the events of one webhook, one after the other. Those that fail are posted again later."""
+"""Delivers the events of one webhook sequentially, and retries failed ones with backoff."""
 
 from __future__ import annotations
 
@@ -27,18 +27,17 @@ _log = logging.getLogger(__name__)
 
 EVENTS: Final = "core/webhooks/events/"
 """The folder with the events to post: one folder for each webhook, named by its id."""
-MOST: Final = 10_000  # events that wait; further ones are lost
-_PAUSES: Final = (5, 60, 300, 1800, 7200, 18_000, 28_800)  # seconds before an event is posted again
-_DAY: Final = 86_400  # seconds after which an event is given up
+MOST: Final = 10_000  # further events are dropped
+_PAUSES: Final = (5, 60, 300, 1800, 7200, 18_000, 28_800)  # delays between delivery attempts
+_DAY: Final = 86_400  # after this time, an undelivered event is dropped
 _ANSWER_SECONDS: Final = 20.0
-_LOOK_SECONDS: Final = 60.0  # between looks at the clock, which may be changed
+_LOOK_SECONDS: Final = 60.0  # the wall clock may be changed, so it is checked regularly
 _TOKEN_SECONDS: Final = 60
 _GONE: Final = 410
 
 
 class Delivery:
-    """Posts the stored events of a webhook. ``name`` is its full path. ``disable`` is called when the receiver wants no
-    more of them."""
+    """Posts the stored events of the webhook with the full path ``name``. ``disable`` is called on a 410 response."""
 
     def __init__(
         self,
@@ -50,42 +49,42 @@ class Delivery:
         disable: Callable[[], Awaitable[None]],
     ) -> None:
         self.name = name
-        self.coming = 0  # events that are not stored yet
+        self.coming = 0  # events that are queued but not stored yet
         self.lost = 0
-        self.ended = False  # whether the webhook was deleted since, or has got another URL
+        self.ended = False  # whether the webhook has been deleted or its URL has changed
         self.task: asyncio.Task[None] | None = None
         self._namespaces, self._namespace, self._disable = namespaces, namespace, disable
         self._store, self._clock, self._http = namespaces.store, namespaces.clock, http
         self._folder = f"{EVENTS}{webhook.id}/"
-        self._waiting: list[tuple[float, int, str]] = []  # a heap: when to post, earlier attempts, and the key
+        self._waiting: list[tuple[float, int, str]] = []  # a heap of (due time, previous attempts, key)
         self._posting = False
         self._number = 0
         self._news = asyncio.Event()
-        self._good = self._bad = 0.0  # when an event was last posted, and when this last failed
+        self._good = self._bad = 0.0  # times of the last success and the last failure
         self._error = ""  # of the last attempt
         self.use(webhook)
 
     def key(self, id_: str) -> str:
-        """The key of a new event: when it was accepted, a number that keeps the order, and its id."""
+        """Return the storage key for a new event, made of the current time, a sequence number and its ID."""
         self._number = (self._number + 1) % 1_000_000
         return f"{self._folder}{int(self._clock.time() * 1000):013d}.{self._number:06d}.{id_}"
 
     def use(self, webhook: Webhook) -> None:
-        """Go on with these settings. All events are posted at once, since new ones may be what they waited for."""
+        """Apply new webhook settings. All pending events become due, since the change may have fixed their failure."""
         self.webhook = webhook
         self.selection = Selection(self._namespace.path, webhook.event_types, webhook.namespaces, webhook.filter)
-        self._recorded: dict[str, str] = {}  # by the types of subscriptions in the audit log: the failure before
+        self._recorded: dict[str, str] = {}  # by audited subscription type: the last error at that time
         self._waiting = [(0.0, 0, key) for _, _, key in self._waiting]
         heapify(self._waiting)
         self._news.set()
 
     def add(self, key: str) -> None:
-        """Post an event, which is stored."""
+        """Queue a stored event for delivery."""
         heappush(self._waiting, (0.0, 0, key))
         self._news.set()
 
     def overflow(self) -> None:
-        """Leave out a new event, because too many wait already."""
+        """Count an event that is dropped because too many are pending."""
         if not self.lost:
             _log.error("the webhook %s loses events, because too many are pending", self.name)
         self.lost += 1
@@ -96,6 +95,7 @@ class Delivery:
         return len(self._waiting) + self._posting
 
     def describe(self) -> dict[str, Any]:
+        """Return the delivery status for the API."""
         due = self._waiting[0][0] if self._waiting and self.webhook.enabled else 0.0
         return {
             "pending": self.pending,
@@ -124,16 +124,17 @@ class Delivery:
             await wait_at_most(pause, self._news)
 
     async def _post(self, attempts: int, key: str) -> None:
+        """Try to deliver one event. Delete it on success, and otherwise schedule a retry or drop it after a day."""
         now, webhook = self._clock.time(), self.webhook
         accepted, _, id_ = key.removeprefix(self._folder).split(".")
-        end = int(accepted) / 1000 + _DAY
+        deadline = int(accepted) / 1000 + _DAY
         try:
-            error = await self._ask(id_, key) if now < end else "this has failed for a day"
+            error = await self._ask(id_, key) if now < deadline else "this has failed for a day"
             if not error:
                 await self._store.remove(key)
         except (Sealed, NotActive):  # the event stays stored for the next active server
             return
-        except CaveauError as failure:  # of the store, so the event may be posted twice
+        except CaveauError as failure:  # a storage error, so the event may be posted twice
             error = str(failure)
         if error is None:
             return
@@ -141,12 +142,12 @@ class Delivery:
             if self._error:
                 _log.info("the webhook %s works again", self.name)
             self._good, self._error = now, ""
-        elif now < end:
+        elif now < deadline:
             if not self._error and self.webhook.enabled:
                 _log.warning("the webhook %s has failed; its events will be posted again: %s", self.name, error)
             self._bad, self._error = now, error
-            pause = _PAUSES[min(attempts, len(_PAUSES) - 1)] * (1 + randbelow(100) / 1000)  # not all at the same time
-            due = min(now + pause, end) if self.webhook is webhook else 0.0
+            pause = _PAUSES[min(attempts, len(_PAUSES) - 1)] * (1 + randbelow(100) / 1000)  # with jitter
+            due = min(now + pause, deadline) if self.webhook is webhook else 0.0
             heappush(self._waiting, (due, attempts + 1, key))
         else:
             self.lost += 1
@@ -155,12 +156,13 @@ class Delivery:
                 await self._store.remove(key)
 
     async def _ask(self, id_: str, key: str) -> str | None:
-        """Post an event, unless the webhook no longer gets it (None). Returns why this has failed; empty if it has
-        not."""
+        """Post an event. Return the error message, an empty string on success, or None if it is no longer to be
+        sent.
+        """
         body = await self._store.get(key)
         if body is None or not await self._admits(Event.load(body)):
             return None
-        webhook = self.webhook  # no ``await`` from the last look at the settings to the request
+        webhook = self.webhook  # no ``await`` between this last read of the settings and the request
         if not webhook.enabled:
             return "it was disabled"
         headers = webhook.headers(id_, int(self._clock.time()), body)
@@ -175,10 +177,12 @@ class Delivery:
             await self._disable()
         return "" if 200 <= response.status < 300 else f"the receiver answered {response.status}"
 
-    # Which events the webhook gets
+    # Authorization
 
     async def owner(self) -> Owner | None:
-        """The owner. None if the owner is disabled, or the owner or the namespace of the webhook no longer exists."""
+        """Return the webhook's owner, or None if the owner is disabled or deleted, or the namespace no longer
+        exists.
+        """
         while self._namespace is ROOT or self._namespace.id in self._namespaces.live:
             webhook = self.webhook
             owner = await Owner.of(await self._namespaces.tenant(self._namespace), webhook)
@@ -187,11 +191,10 @@ class Delivery:
         return None
 
     async def _admits(self, event: Event) -> bool:
-        """Whether the webhook gets an event now.
+        """Return whether the webhook may receive an event now.
 
-        Before the first event, and after each change of the last error, the server sends the request for a live
-        subscription as the owner. So it takes all steps of such a request, and the audit log has it. Raises CaveauError
-        if it is refused.
+        Before the first event, and after each change of the last error, the server makes a subscription request as the
+        owner, which goes through the whole pipeline and is audited. Raises CaveauError if that request is denied.
         """
         names = await path_names(self._namespaces.root, event)
         while True:
@@ -204,12 +207,13 @@ class Delivery:
             recorded[type_] = self._error
 
     async def _subscribe(self, type_: str) -> None:
+        """Make a subscription request with a short-lived token of the owner, so that it is authorized and audited."""
         webhook, root, now = self.webhook, self._namespaces.root, self._clock.time()
         url = urlsplit(webhook.url)
         receiver = f"{url.scheme}://{url.netloc.rpartition('@')[2]}"  # the part that contains no secrets
-        about = {"webhook": self.name, "receiver": receiver} | ({"failure": self._error} if self._error else {})
+        metadata = {"webhook": self.name, "receiver": receiver} | ({"failure": self._error} if self._error else {})
         token = webhook.owner()._replace(
-            type="batch", display_name="webhook", meta=about, creation_time=now, expire_time=now + _TOKEN_SECONDS
+            type="batch", display_name="webhook", meta=metadata, creation_time=now, expire_time=now + _TOKEN_SECONDS
         )
         text = await root.text_of(token)
         request = replace(webhook.subscription(type_), token=text, namespace=self._namespace.path)

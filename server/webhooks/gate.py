@@ -1,6 +1,6 @@
-"""Which events a webhook gets: those that its owner may see now, by the rules of a live subscription.
+"""Authorizes webhook events: a webhook gets those that its owner could receive through a live subscription.
 
-The owner is whoever has created the webhook, or has taken it over since.
+The owner is the user who created the webhook, or who last took ownership of it.
 """
 
 from __future__ import annotations
@@ -20,16 +20,21 @@ from .webhook import Webhook
 
 
 class Owner:
-    """An owner with the permissions at this moment. ``types`` are those of the webhook's ``event_types`` to which the
-    owner may subscribe."""
+    """A webhook's owner with their current permissions. ``types`` are the ``event_types`` they may subscribe to."""
 
     def __init__(self, webhook: Webhook, recipient: Recipient) -> None:
         self._recipient = recipient
-        self.types = [each for each in webhook.event_types if recipient.may_subscribe(webhook.subscription(each))]
+        self.types = [
+            event_type
+            for event_type in webhook.event_types
+            if recipient.may_subscribe(webhook.subscription(event_type))
+        ]
 
     @classmethod
     async def of(cls, tenant: Tenant, webhook: Webhook) -> Self | None:
-        """``tenant``: the namespace of the webhook. None if the owner is disabled or no longer exists."""
+        """Load the owner of a webhook in the namespace of ``tenant``. Return None if the owner is disabled or
+        deleted.
+        """
         owner = webhook.owner()
         try:
             return cls(webhook, Recipient(tenant, owner, await tenant.acl(owner)))
@@ -37,24 +42,27 @@ class Owner:
             return None
 
     def type_for(self, event: Event, names: Sequence[PathName]) -> str:
-        """The one of ``types`` because of which the owner may get an event; empty if there is none. ``names`` is the
-        result of ``path_names``."""
-        fitting = (each for each in self.types if matches(event.type, (each,)))
-        return next(fitting, "") if self._recipient.may_receive(event, names) else ""
+        """Return the pattern in ``types`` that lets the owner receive an event, or an empty string if there is none.
+
+        ``names`` is the result of ``path_names``.
+        """
+        matching = (pattern for pattern in self.types if matches(event.type, (pattern,)))
+        return next(matching, "") if self._recipient.may_receive(event, names) else ""
 
 
 async def owns(tenant: Tenant, webhook: Webhook, token: TokenEntry) -> bool:
-    """Whether a token has the same permissions as the owner: those of the same entity and the same policies."""
+    """Return whether a token has the same namespace, entity and policies as the webhook's owner."""
     if (token.namespace, set(token.policies)) != (webhook.home, set(webhook.policies)):
         return False
     if token.entity_id == webhook.entity_id:
         return True
-    mine, theirs = await _profile(tenant, token), await _profile(tenant, webhook.owner())
-    return mine is not None and theirs is not None and mine.id == theirs.id  # entities that were merged
+    caller_profile, owner_profile = await _profile(tenant, token), await _profile(tenant, webhook.owner())
+    # entities that were merged
+    return caller_profile is not None and owner_profile is not None and caller_profile.id == owner_profile.id
 
 
 async def described(tenant: Tenant, webhook: Webhook) -> dict[str, Any]:
-    """The owner, for those who read the webhook. Of the owners in parent namespaces, they see only the namespace."""
+    """Describe a webhook's owner for the API. For an owner in a parent namespace, only the namespace is revealed."""
     owner = webhook.owner()
     try:
         namespace = tenant.namespaces.of_token(owner).path
@@ -72,11 +80,11 @@ async def described(tenant: Tenant, webhook: Webhook) -> dict[str, Any]:
 
 
 async def objection(tenant: Tenant, webhook: Webhook) -> str:
-    """Why the webhook does not get some of its events, or none; empty if it gets all."""
+    """Return why the webhook does not get some or all of its events, or an empty string if it gets all."""
     owner = await Owner.of(tenant, webhook)
     if owner is None:
         return "the webhook gets no events, because its owner is disabled or no longer exists"
-    if missing := [each for each in webhook.event_types if each not in owner.types]:
+    if missing := [event_type for event_type in webhook.event_types if event_type not in owner.types]:
         return f"the webhook does not get {', '.join(missing)}, because its owner may not subscribe to it"
     return ""
 

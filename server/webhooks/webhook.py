@@ -29,9 +29,12 @@ _MOST_TYPES = 100
 
 @dataclass(frozen=True, slots=True)
 class Webhook(Settings):
-    """``id`` is part of the keys of its events. Another URL gets another id, and with it a new queue: no receiver gets
-    events that were meant for a different one. ``home`` (the id of a namespace), ``policies``, ``entity_id`` and
-    ``creator`` are those of the owner's token. They decide which events the webhook gets."""
+    """A stored webhook.
+
+    ``id`` is part of the storage keys of its events. A new URL gets a new ID, and with it a new queue, so that no
+    receiver gets events that were meant for another. ``home`` (a namespace ID), ``policies``, ``entity_id`` and
+    ``creator`` are copied from the owner's token, and determine which events the webhook gets.
+    """
 
     url: Annotated[str, Field("Where events are posted, such as https://example.com/events.", LINE)] = ""
     event_types: Annotated[
@@ -68,6 +71,7 @@ class Webhook(Settings):
             self._key()
 
     def _key(self) -> bytes:
+        """Decode the signing key from ``secret``. Raises InvalidRequest if it is malformed."""
         problem = f"secret must be {_PREFIX} and {_SHORTEST} to {_LONGEST} random bytes in base64"
         key = decode_unpadded(self.secret.removeprefix(_PREFIX).rstrip("="), problem)
         if not _SHORTEST <= len(key) <= _LONGEST:
@@ -78,7 +82,7 @@ class Webhook(Settings):
         return replace(self, secret=_PREFIX + b64encode(token_bytes(_NEW)).decode())
 
     def owner(self) -> TokenEntry:
-        """A token with the owner's permissions. The one that the owner has used may have ended."""
+        """Build a token entry with the owner's permissions, since the owner's original token may have expired."""
         return TokenEntry(
             policies=self.policies,
             path="sys/events/webhooks",
@@ -88,7 +92,7 @@ class Webhook(Settings):
         )
 
     def subscription(self, type_: str) -> Incoming:
-        """The request for a live subscription to the events of this type, without a token."""
+        """Build the request for a live subscription to events of this type, without a token."""
         data: dict[str, Any] = {"json": "true"}
         if self.filter:
             data["filter"] = self.filter
@@ -97,7 +101,9 @@ class Webhook(Settings):
         return Incoming(new_request_id(), "read", f"sys/events/subscribe/{type_}", data=data)
 
     def headers(self, id_: str, time: int, body: bytes) -> dict[str, str]:
-        """The headers of a request at ``time`` (seconds since the epoch), as in Standard Webhooks 1.0.0."""
+        """Return the signed headers for a delivery at ``time`` (seconds since the epoch), per Standard Webhooks
+        1.0.0.
+        """
         signature = hmac.digest(self._key(), f"{id_}.{time}.".encode() + body, "sha256")
         return {
             "Content-Type": "application/json",

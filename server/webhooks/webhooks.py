@@ -1,6 +1,6 @@
-"""The webhooks of all namespaces. Only the active node uses them.
+"""Manages the webhooks of all namespaces, on the active node only.
 
-Events are stored before they are posted. After a restart, all that are left are posted, perhaps for the second time.
+Events are stored before they are posted. After a restart, all remaining ones are posted, possibly for a second time.
 """
 
 from __future__ import annotations
@@ -32,12 +32,14 @@ _LAST_SECONDS: Final = 5.0  # for storing the last events before the server is s
 
 
 def stored(namespace: Namespace) -> Folder[Webhook]:
-    """The webhooks of a namespace in the store. After the commit of a change, call ``use`` or ``forget``."""
+    """Return the stored webhooks of a namespace. After committing a change, call ``activate`` or ``deactivate``."""
     return Folder(f"{_CONFIGS}{namespace.id}/", Webhook)
 
 
 class Webhooks:
-    """Call ``load`` before the server answers requests, and ``start`` when it does."""
+    """Dispatches events to all webhooks. Call ``load`` before the server serves requests, and ``start`` once it
+    does.
+    """
 
     def __init__(self, namespaces: Namespaces) -> None:
         self._namespaces, self._store = namespaces, namespaces.store
@@ -50,7 +52,7 @@ class Webhooks:
         namespaces.on_close.append(self._close)
 
     async def load(self) -> None:
-        """Use the stored webhooks, and post the events that are left. Those of deleted namespaces are deleted."""
+        """Activate the stored webhooks and queue their pending events. Delete those of deleted namespaces."""
         store = self._store
         for folder in await store.list(_CONFIGS):
             namespace = ROOT if folder == f"{ROOT.id}/" else self._namespaces.live.get(folder[:-1])
@@ -68,7 +70,7 @@ class Webhooks:
                 delivery.add(EVENTS + folder + name)
 
     def start(self) -> None:
-        """Begin to post events. This needs requests to the server itself."""
+        """Start delivering events. The server must already be able to handle internal requests."""
         self._started.set()
 
     async def _close(self) -> None:
@@ -84,6 +86,7 @@ class Webhooks:
     # Settings
 
     def use(self, namespace: Namespace, name: str, webhook: Webhook) -> None:
+        """Start or reconfigure delivery for a webhook. If its ID has changed, its pending events are discarded."""
         delivery = self._deliveries.get((namespace.id, name))
         if delivery is not None and delivery.webhook.id == webhook.id:
             delivery.use(webhook)
@@ -101,7 +104,7 @@ class Webhooks:
         await tasks.until_done(delivery.run, f"the webhook {delivery.name} has stopped", 60.0)
 
     def forget(self, namespace: Namespace, name: str) -> None:
-        """Post no more events of a webhook, and delete them in the background."""
+        """Stop delivery for a webhook, and delete its pending events in the background."""
         if (delivery := self._deliveries.pop((namespace.id, name), None)) is not None:
             delivery.ended = True
             self._listen()
@@ -119,7 +122,7 @@ class Webhooks:
         await clear(self._store, f"{EVENTS}{delivery.webhook.id}/")
 
     def delivery(self, namespace: Namespace, name: str) -> Delivery:
-        """Raises NotFound."""
+        """Return the delivery state of a webhook. Raises NotFound if it does not exist."""
         return existing(self._deliveries.get((namespace.id, name)))
 
     def owned_by(self, home: Namespace, entity_ids: set[str]) -> list[str]:
@@ -133,6 +136,8 @@ class Webhooks:
         ]
 
     async def _disable(self, namespace: Namespace, name: str, id_: str) -> None:
+        """Store a webhook as disabled, unless its ID has changed in the meantime."""
+
         async def disable(txn: Transaction) -> None:
             webhooks = stored(namespace)
             if (webhook := await webhooks.get(txn, name)) is not None and webhook.id == id_:
@@ -143,7 +148,7 @@ class Webhooks:
         await self._store.run(disable)
 
     def _listen(self) -> None:
-        """Without webhooks, no events are created for them."""
+        """Subscribe to events only while a webhook is enabled, so that none are created needlessly."""
         subscriptions = self._namespaces.events.subscriptions
         if any(delivery.webhook.enabled for delivery in self._deliveries.values()):
             subscriptions.add(self)
@@ -153,6 +158,7 @@ class Webhooks:
     # Events
 
     def offer(self, event: Event) -> None:
+        """Queue a new event for each enabled webhook that selects it."""
         for delivery in self._deliveries.values():
             if delivery.webhook.enabled and delivery.selection.fits(event):
                 if delivery.pending + delivery.coming >= MOST:
@@ -165,16 +171,16 @@ class Webhooks:
             self._accepting = self._tasks.begin(work, "store events for webhooks")
 
     def end(self) -> None:
-        """There were too many events at once, and each webhook may have lost some; or the server is being sealed."""
+        """Count a lost event for each webhook, because the event queue overflowed or the server is being sealed."""
         for delivery in self._deliveries.values():
             delivery.lost += 1
 
     async def _accept(self) -> None:
-        """Store the new events that the webhooks get."""
+        """Store the queued events that each webhook's owner may receive, and schedule their delivery."""
         while self._new:
             batch = list(islice(self._new, _AT_ONCE))
             names = {event.id: await path_names(self._namespaces.root, event) for _, event in batch}
-            owners = {each: await each.owner() for each in dict.fromkeys(delivery for delivery, _ in batch)}
+            owners = {delivery: await delivery.owner() for delivery in dict.fromkeys(delivery for delivery, _ in batch)}
             accepted = [
                 (delivery, delivery.key(event.id), event.text.rstrip())
                 for delivery, event in batch
