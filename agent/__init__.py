@@ -1,5 +1,5 @@
-"""``caveau agent`` and ``caveau proxy``: they log in for other programs, and bring them secrets.
+"""``caveau agent`` and ``caveau proxy``, which authenticate for applications and deliver their secrets.
 
-Each part has a thread of its own and makes plain requests with the client of the command line. This takes a third of
-the memory of an event loop with an HTTP library. Only listeners need that, and load it.
+Each component runs in its own thread and makes blocking requests with the CLI's client. This takes a third of the
+memory of an event loop with an HTTP library, which is loaded only for listeners.
 """

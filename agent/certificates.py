@@ -1,4 +1,4 @@
-"""The certificates of ``pkiCert``. They are kept in the rendered files, and used again after a restart."""
+"""Certificates for the ``pkiCert`` template function. After a restart, they are recovered from the rendered files."""
 
 from __future__ import annotations
 
@@ -13,8 +13,10 @@ _PEM = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----.+?-----END \1-----", re.DOTALL)
 
 
 class Issued(NamedTuple):
-    """A certificate, its key, and the CAs above it, the issuer first. The key is empty if the certificate was requested
-    with a CSR. ``begins`` and ``ends`` are in seconds since the epoch."""
+    """A certificate, its private key, and its CA chain, starting with the issuer.
+
+    The key is empty if the certificate was requested with a CSR. The validity period is in seconds since the epoch.
+    """
 
     cert: str
     key: str
@@ -23,38 +25,41 @@ class Issued(NamedTuple):
     ends: float
 
     def lasts(self, now: float) -> bool:
-        """Whether more than a tenth of the lifetime is left."""
+        """Return whether more than a tenth of the lifetime is left."""
         return self.ends - now > (self.ends - self.begins) / 10
 
 
-def issued(answer: Mapping[str, Any]) -> Issued | None:
-    """The certificate in the answer of a pki engine."""
-    chain = answer.get("ca_chain")
-    texts = [*answer.values(), *(chain if isinstance(chain, list) else ())]
-    found = _Contents(text for text in texts if isinstance(text, str))
-    return next(map(found.issued, found.certificates), None)
+def issued(response: Mapping[str, Any]) -> Issued | None:
+    """Extract the certificate from the response data of a PKI engine, or return None if there is none."""
+    chain = response.get("ca_chain")
+    texts = [*response.values(), *(chain if isinstance(chain, list) else ())]
+    bundle = _Contents(text for text in texts if isinstance(text, str))
+    return next(map(bundle.issued, bundle.certificates), None)
 
 
-def kept(file: str, others: Iterable[str], given: Mapping[str, str]) -> Issued | None:
-    """The certificate that an earlier agent has requested with the parameters ``given``, if it or its key is in the
-    text ``file``. The rest may be in the ``others``, because many programs want two files."""
-    here, everywhere = _Contents([file]), _Contents([file, *others])
-    name, csr = given.get("common_name", "").lower(), given.get("csr", "")
-    for cert in everywhere.certificates:
+def kept(file: str, others: Iterable[str], params: Mapping[str, str]) -> Issued | None:
+    """Find a certificate that a previous agent run requested with ``params``.
+
+    The certificate or its key must be in the text ``file``. The rest may be in ``others``, because many applications
+    need separate files for the certificate and the key.
+    """
+    in_file, in_all_files = _Contents([file]), _Contents([file, *others])
+    name, csr = params.get("common_name", "").lower(), params.get("csr", "")
+    for cert in in_all_files.certificates:
         if name and name not in _names(cert):
             continue
-        found = everywhere.issued(cert)
-        is_complete = found.key or (csr and _requests(csr, cert))
-        if is_complete and (cert in here.certificates or found.key in here.keys.values()):
-            return found
+        candidate = in_all_files.issued(cert)
+        is_complete = candidate.key or (csr and _requests(csr, cert))
+        if is_complete and (cert in in_file.certificates or candidate.key in in_file.keys.values()):
+            return candidate
     return None
 
 
 class _Contents:
-    """What PEM texts contain: certificates, the last one first, and keys by their public key."""
+    """The contents of PEM texts: leaf certificates in reverse order, CAs, and private keys indexed by public key."""
 
     def __init__(self, texts: Iterable[str]) -> None:
-        from cryptography import x509  # takes long to import
+        from cryptography import x509  # slow to import
         from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
         self.certificates: list[x509.Certificate] = []
@@ -70,19 +75,19 @@ class _Contents:
                         self._cas[cert.subject.public_bytes()] = cert
                     else:
                         self.certificates.insert(0, cert)
-            except (ValueError, TypeError):  # damaged, or with a passphrase
+            except (ValueError, TypeError):  # corrupt, or encrypted with a passphrase
                 continue
 
     def issued(self, cert: x509.Certificate) -> Issued:
-        """A certificate with what there is of its key and its CAs."""
+        """Combine a certificate with its private key and CA chain, as far as they are available."""
         chain: list[x509.Certificate] = []
-        above = self._cas.get(cert.issuer.public_bytes())
-        while above is not None and above not in chain:
-            chain.append(above)
-            above = self._cas.get(above.issuer.public_bytes())
-        begins, ends = cert.not_valid_before_utc.timestamp(), cert.not_valid_after_utc.timestamp()
+        issuer = self._cas.get(cert.issuer.public_bytes())
+        while issuer is not None and issuer not in chain:
+            chain.append(issuer)
+            issuer = self._cas.get(issuer.issuer.public_bytes())
+        not_before, not_after = cert.not_valid_before_utc.timestamp(), cert.not_valid_after_utc.timestamp()
         key = self.keys.get(_encoded(cert.public_key()), "")
-        return Issued(_pem(cert), key, tuple(map(_pem, chain)), begins, ends)
+        return Issued(_pem(cert), key, tuple(map(_pem, chain)), not_before, not_after)
 
 
 def _is_ca(cert: x509.Certificate) -> bool:
@@ -95,20 +100,20 @@ def _is_ca(cert: x509.Certificate) -> bool:
 
 
 def _names(cert: x509.Certificate) -> set[str]:
-    """The common name and the alternative names, in lower case."""
+    """Return the common name and the subject alternative names, in lower case."""
     from cryptography import x509
 
-    names = {str(each.value) for each in cert.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)}
+    names = {str(attribute.value) for attribute in cert.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)}
     try:
         others = cert.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        names |= {str(each.value) for each in others}
+        names |= {str(name.value) for name in others}
     except x509.ExtensionNotFound:
         pass
     return set(map(str.lower, names))
 
 
 def _requests(csr: str, cert: x509.Certificate) -> bool:
-    """Whether a CSR is for the key of a certificate."""
+    """Return whether a CSR has the same public key as a certificate."""
     from cryptography import x509
 
     try:

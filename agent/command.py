@@ -53,8 +53,10 @@ def _run(run: Invocation, name: str) -> int:
 
 
 def configured(paths: list[str], flags: Flags, name: str) -> AgentConfig:
-    """The configuration of ``caveau NAME``. Flags and environment variables have precedence over the files. Raises
-    ConfigError."""
+    """Load the configuration of ``caveau NAME``. Flags and environment variables take precedence over the files.
+
+    Raises ConfigError if the configuration is invalid.
+    """
     from ..server.config import ConfigError, parse_directive
     from ..server.config.values import INTEGER, SECONDS
     from .config import FEATURES
@@ -63,23 +65,23 @@ def configured(paths: list[str], flags: Flags, name: str) -> AgentConfig:
     config = load(paths)
     if name == "proxy":
         config = _without_templates(config)
-    given: dict[str, Any] = {name: flags.text(flag) for flag, name in _VAULT.items() if flags.text(flag)}
+    vault_overrides: dict[str, Any] = {name: flags.text(flag) for flag, name in _VAULT.items() if flags.text(flag)}
     if flags.on("tls-skip-verify"):
-        given["tls_skip_verify"] = True
-    given["ca_cert_pem"] = environment.lookup("CACERT_BYTES")  # the agent injector for Kubernetes sets it
-    own: dict[str, Any] = {}
+        vault_overrides["tls_skip_verify"] = True
+    vault_overrides["ca_cert_pem"] = environment.lookup("CACERT_BYTES")  # the agent injector for Kubernetes sets it
+    agent_overrides: dict[str, Any] = {}
     for variable, target, directive, kind in (
-        ("MAX_RETRIES", given, "num_retries", INTEGER),
-        ("CLIENT_TIMEOUT", given, "timeout", SECONDS),
-        (f"{name.upper()}_DISABLE_IDLE_CONNECTIONS", own, "disable_idle_connections", FEATURES),
-        (f"{name.upper()}_DISABLE_KEEP_ALIVES", own, "disable_keep_alives", FEATURES),
+        ("MAX_RETRIES", vault_overrides, "num_retries", INTEGER),
+        ("CLIENT_TIMEOUT", vault_overrides, "timeout", SECONDS),
+        (f"{name.upper()}_DISABLE_IDLE_CONNECTIONS", agent_overrides, "disable_idle_connections", FEATURES),
+        (f"{name.upper()}_DISABLE_KEEP_ALIVES", agent_overrides, "disable_keep_alives", FEATURES),
     ):
         if text := environment.lookup(variable):
             try:
                 target[directive] = kind.parse(text)
             except ValueError as error:
                 raise ConfigError(f"{environment.variable(variable)}: {error}") from None
-    vault = replace(config.vault, **given)
+    vault = replace(config.vault, **vault_overrides)
     process = config.process
     for flag in _LOG:
         if value := flags.text(flag) or flags.number(flag):
@@ -89,12 +91,14 @@ def configured(paths: list[str], flags: Flags, name: str) -> AgentConfig:
             except ValueError as error:
                 raise ConfigError(f"-{flag}: {error}") from None
     if flags.given("exit-after-auth"):
-        own["exit_after_auth"] = flags.on("exit-after-auth")
-    return replace(config, vault=vault, process=process, **own)
+        agent_overrides["exit_after_auth"] = flags.on("exit-after-auth")
+    return replace(config, vault=vault, process=process, **agent_overrides)
 
 
 def _without_templates(config: AgentConfig) -> AgentConfig:
-    """What a proxy does with the configuration of an agent. As in Vault, both can use the same file."""
+    """Remove templates and ``exec`` from a configuration, with a warning. As in Vault, a proxy can use an agent's
+    file.
+    """
     if not (config.templates or config.env_templates):
         return config
     notice = ("warn", "templates and exec are ignored: only caveau agent has them")

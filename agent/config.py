@@ -1,4 +1,4 @@
-"""The configuration of an agent as values. Each field declares a directive, as in the server's configuration."""
+"""The agent's configuration classes. Each field declares a directive, as in the server's configuration."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ if TYPE_CHECKING:
     from .methods import Method
 
 _STATIC_SECONDS = 300.0
-"""How often to read static secrets again, for templates and in the cache."""
+"""The default interval at which static secrets are read again, for templates and in the cache."""
 
 
 def _mode(raw: Value) -> int:
-    """Permissions of a file: ``"0640"`` as text, or a number, which HCL reads as octal if it starts with 0. 640
-    means 0640 too, because the mode with this decimal number, 01200, lets nobody use the file."""
+    """Parse file permissions: a string such as ``"0640"``, or a number, which HCL reads as octal if it starts with 0.
+
+    640 also means 0640, because decimal 640 is mode 01200, which would make the file unusable.
+    """
     if isinstance(raw, int) and 0o777 < raw <= 777:
         raw = str(raw)
     if isinstance(raw, str) and re.fullmatch(r"0?o?[0-7]{0,4}", raw):
@@ -34,10 +36,11 @@ def _mode(raw: Value) -> int:
 
 
 def _share(raw: Value) -> float:
-    share = float(raw) if isinstance(raw, int | float | str) else 0.0
-    if not 0 < share < 1:
+    """Parse a fraction strictly between 0 and 1."""
+    fraction = float(raw) if isinstance(raw, int | float | str) else 0.0
+    if not 0 < fraction < 1:
         raise ValueError("must be a number between 0 and 1")
-    return share
+    return fraction
 
 
 def _interval(raw: Value) -> float:
@@ -45,11 +48,11 @@ def _interval(raw: Value) -> float:
 
 
 def _features(raw: Value) -> frozenset[str]:
-    """Parts of an agent whose connections are not kept open."""
-    given = frozenset(STRINGS.parse(raw))
-    if unknown := given - {"auto-auth", "caching", "proxying", "templating"}:
+    """Parse a list of agent features whose connections are not kept alive."""
+    features = frozenset(STRINGS.parse(raw))
+    if unknown := features - {"auto-auth", "caching", "proxying", "templating"}:
         raise ValueError(f"{min(unknown)[:32]!r} must be auto-auth, caching, proxying or templating")
-    return given
+    return features
 
 
 FEATURES = Kind(_features)
@@ -75,7 +78,9 @@ class VaultConfig:
 
     @property
     def attempts(self) -> int:
-        """How often a request is tried. As in Vault, -1 disables retries, and 0 means the default."""
+        """The maximum number of attempts per request. As in Vault, -1 retries disables retrying, and 0 means the
+        default.
+        """
         return 1 if self.num_retries < 0 else 1 + (self.num_retries or 12)
 
 
@@ -94,7 +99,7 @@ class MethodConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SinkConfig:
-    """A ``sink`` block: a file that gets every new token."""
+    """A ``sink`` block: a file to which every new token is written."""
 
     path: str = directive(TEXT, "", "config.path")
     mode: int = directive(MODE, 0o640, "config.mode")
@@ -116,24 +121,24 @@ class AutoAuthConfig:
 
 
 def _argv(raw: Value) -> tuple[str, ...]:
-    """A command as a list. As in Vault, the shell runs a single text with spaces."""
-    given = [raw] if isinstance(raw, str) else raw
-    if not isinstance(given, list) or not all(isinstance(each, str) for each in given):
+    """Parse a command into an argument list. As in Vault, a single string with spaces is run by the shell."""
+    items = [raw] if isinstance(raw, str) else raw
+    if not isinstance(items, list) or not all(isinstance(item, str) for item in items):
         raise ValueError('write the program and its arguments as a list of strings, such as ["touch", "file"]')
-    words = tuple(str(each) for each in given)
+    words = tuple(str(item) for item in items)
     return ("/bin/sh", "-c", words[0]) if len(words) == 1 and len(words[0].split()) > 1 else words
 
 
 def _wait(raw: Value) -> tuple[float, float]:
-    """``"2s"`` or ``"2s:10s"``, or a block with ``min`` and ``max``."""
-    given = plain(raw)
-    shortest, _, longest = given.partition(":") if isinstance(given, str) else (None, "", None)
-    if isinstance(given, dict) and given.keys() <= {"min", "max"}:
-        shortest, longest = given.get("min", 0), given.get("max", "")
-    if shortest is None:
+    """Parse ``"2s"``, ``"2s:10s"`` or a block with ``min`` and ``max`` into minimum and maximum seconds."""
+    value = plain(raw)
+    raw_min, _, raw_max = value.partition(":") if isinstance(value, str) else (None, "", None)
+    if isinstance(value, dict) and value.keys() <= {"min", "max"}:
+        raw_min, raw_max = value.get("min", 0), value.get("max", "")
+    if raw_min is None:
         raise ValueError('write durations such as "2s" or "2s:10s"')
-    least = SECONDS.parse(shortest)
-    return least, max(SECONDS.parse(longest) if longest else 4 * least, least)
+    min_seconds = SECONDS.parse(raw_min)
+    return min_seconds, max(SECONDS.parse(raw_max) if raw_max else 4 * min_seconds, min_seconds)
 
 
 ARGV = Kind(_argv)
@@ -155,7 +160,9 @@ class TemplateConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileTemplateConfig(TemplateConfig):
-    """``wait``: the shortest and the longest time in seconds to wait for further changes before rendering."""
+    """A template that is rendered to a file. ``wait`` is the minimum and maximum time, in seconds, to wait for further
+    changes before rendering.
+    """
 
     destination: str = directive(TEXT, "")
     create_dest_dirs: bool = directive(FLAG, True)
@@ -186,7 +193,7 @@ def signal_of(raw: Value) -> signal.Signals:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExecConfig:
-    """The ``exec`` block: the program that gets the environment variables."""
+    """The ``exec`` block: the child process that receives the environment variables."""
 
     command: tuple[str, ...] = directive(ARGV, ())
     restart_on_secret_changes: str = directive(choice("always", "never"), "always")
@@ -203,6 +210,7 @@ class TemplatesConfig:
 
 
 def _token_use(raw: Value) -> str:
+    """Parse ``use_auto_auth_token`` into ``"force"``, ``"default"``, or ``""`` if it is disabled."""
     return "force" if isinstance(raw, str) and raw.lower() == "force" else "default" if FLAG.parse(raw) else ""
 
 
@@ -218,8 +226,9 @@ class ProxyConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CacheConfig(ProxyConfig):
-    """A ``cache`` block. Static secrets are read again after ``static_secret_interval`` seconds. If the server is down
-    then, their copies remain if ``static_secret_behavior`` is ``optimistic``."""
+    """A ``cache`` block. Static secrets are refreshed every ``static_secret_interval`` seconds. If the server is down
+    at that time, they stay cached only if ``static_secret_behavior`` is ``optimistic``.
+    """
 
     cache_static_secrets: bool = directive(FLAG, False)
     disable_caching_dynamic_secrets: bool = directive(FLAG, False)
@@ -233,7 +242,7 @@ class CacheConfig(ProxyConfig):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PersistConfig:
-    """A ``persist`` block: the directory where the next agent of the same pod finds the tokens and leases."""
+    """A ``persist`` block: the directory in which tokens and leases are stored for the next agent in the same pod."""
 
     path: str = directive(TEXT, "")
     keep_after_import: bool = directive(FLAG, False)
@@ -256,7 +265,7 @@ class AgentListenerConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AgentConfig:
-    """``process``: the directives that an agent shares with a server, about its log and its pid file."""
+    """The agent's whole configuration. ``process`` has the log and PID file directives that it shares with a server."""
 
     process: ServerConfig = ServerConfig()
     vault: VaultConfig = VaultConfig()
@@ -276,9 +285,9 @@ class AgentConfig:
 
     @property
     def token_use(self) -> str:
-        """See ``ProxyConfig``."""
+        """The effective ``use_auto_auth_token``: ``"force"``, ``"default"`` or ``""``. See ``ProxyConfig``."""
         blocks = (self.api_proxy, self.cache)
-        return next((each.use_auto_auth_token for each in blocks if each and each.use_auto_auth_token), "")
+        return next((block.use_auto_auth_token for block in blocks if block and block.use_auto_auth_token), "")
 
     @property
     def keeps_connections(self) -> bool:

@@ -1,4 +1,4 @@
-"""Where rendered text is stored."""
+"""Writes rendered templates to their destination files."""
 
 from __future__ import annotations
 
@@ -34,26 +34,26 @@ class Destination:
         OSError."""
         path, mode, user, group = self._path, self._config.perms, self._user, self._group
         try:
-            before = path.stat()
+            old_stat = path.stat()
         except FileNotFoundError:
-            before = None
-        if before is not None:
-            is_new = path.read_bytes() != content
-            is_given = user not in (-1, before.st_uid) or group not in (-1, before.st_gid)
-            if not (is_new or is_given) and mode in (0, stat.S_IMODE(before.st_mode)):
+            old_stat = None
+        if old_stat is not None:
+            content_changed = path.read_bytes() != content
+            owner_changed = user not in (-1, old_stat.st_uid) or group not in (-1, old_stat.st_gid)
+            if not (content_changed or owner_changed) and mode in (0, stat.S_IMODE(old_stat.st_mode)):
                 return False
-            if self._config.backup and is_new:
+            if self._config.backup and content_changed:
                 self._back_up()
-            mode = mode or stat.S_IMODE(before.st_mode)
-            if os.geteuid() == 0:  # only root can give files away
-                user = before.st_uid if user < 0 else user
-                group = before.st_gid if group < 0 else group
+            mode = mode or stat.S_IMODE(old_stat.st_mode)
+            if os.geteuid() == 0:  # only root can assign a file to another user
+                user = old_stat.st_uid if user < 0 else user
+                group = old_stat.st_gid if group < 0 else group
         else:
-            is_new, is_given = True, False
+            content_changed, owner_changed = True, False
             if self._config.create_dest_dirs:
                 path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
         write_private(path, content, mode or _MODE, user, group)
-        return is_new or is_given
+        return content_changed or owner_changed
 
     def _back_up(self) -> None:
         """Keep the previous file as ``.bak``."""
@@ -64,12 +64,13 @@ class Destination:
 
 
 def cause(error: Exception) -> str:
-    """Describe an error in the log, without the numbers that Python adds to errors of files."""
+    """Format an error for the log, without the errno prefix that Python adds to an OSError."""
     if isinstance(error, OSError) and error.strerror:
-        name = error.filename2 or error.filename  # the second one is the target of a renaming
+        name = error.filename2 or error.filename  # filename2 is the target of a rename
         return f"{name}: {error.strerror}" if name else error.strerror
     return str(error)
 
 
 def _number(name: str, find: Callable[[str], int]) -> int:
+    """Resolve a user or group name to its numeric ID with ``find``. An empty name gives -1, which means unchanged."""
     return -1 if not name else int(name) if name.isdigit() else find(name)

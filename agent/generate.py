@@ -1,4 +1,6 @@
-"""``caveau agent generate-config``: write a configuration that passes secrets to a program as environment variables."""
+"""``caveau agent generate-config``: writes a configuration that passes secrets to an application as environment
+variables.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from .config import TemplatesConfig
 from .sources import Key, Missing, Sources
 from .variables import left_out, objection
 
-_MOST = 1000  # variables
+_MOST = 1000
 _HEAD = """vault {{
   address = {address}
 }}
@@ -50,47 +52,48 @@ exec {{
 
 
 def generate(run: Invocation) -> int:
+    """Write an agent configuration with an ``env_template`` for each value of the secrets selected by ``-path``."""
     if run.flags.text("type") != "env-template":
         raise CommandError('Please specify a -type flag; currently only -type="env-template" is supported.', 1)
     file = run.args[0] if run.args else "agent.hcl"
     sources = Sources(run.client, TemplatesConfig())
     variables: dict[str, str] = {}
     try:
-        for given in run.flags.texts("path"):
-            for path in _paths(sources, given.strip("/")):
+        for pattern in run.flags.texts("path"):
+            for path in _paths(sources, pattern.strip("/")):
                 try:
-                    found = list(_variables(sources, path))
+                    templates = list(_variables(sources, path))
                 except Missing:
-                    if given.endswith("*"):  # it is listed, but its current version is deleted
+                    if pattern.endswith("*"):  # it is listed, but its current version is deleted
                         continue
                     raise
-                objections: dict[str, str] = {}
-                for name, contents in found:
+                rejected: dict[str, str] = {}
+                for name, contents in templates:
                     name = _free(name, path, variables)
-                    if why := objection(name):
-                        objections[name] = why
+                    if reason := objection(name):
+                        rejected[name] = reason
                     else:
                         variables[name] = contents
                     if len(variables) > _MOST:
                         raise CommandError(f"Error: there are more than {_MOST} values")
-                if objections:
-                    terminal.warn(left_out(path, objections, "To set one, write an env_template for it."))
+                if rejected:
+                    terminal.warn(left_out(path, rejected, "To set one, write an env_template for it."))
     except (ClientError, Missing) as error:
         raise CommandError(f"Error: could not generate templates: {error}") from None
     token = str(Path.home() / ".vault-token")
     text = _HEAD.format(address=json.dumps(run.client.settings.address.text), token=json.dumps(token))
-    text += "".join(_VARIABLE.format(name=name, contents=json.dumps(each)) for name, each in variables.items())
+    text += "".join(_VARIABLE.format(name=name, contents=json.dumps(template)) for name, template in variables.items())
     text += _EXEC.format(command=json.dumps((run.flags.text("exec") or "env").split()))
     Path(file).write_text(text, encoding="utf-8")
     return run.say(f'Wrote "{file}". It logs in with your own token. Choose another method for production.')
 
 
-def _paths(sources: Sources, given: str) -> Iterator[str]:
-    """The path itself, or all secrets below it if it ends in ``*``."""
-    if not given.endswith("*"):
-        yield given
+def _paths(sources: Sources, pattern: str) -> Iterator[str]:
+    """Yield ``pattern`` itself, or the paths of all secrets below it if it ends in ``*``."""
+    if not pattern.endswith("*"):
+        yield pattern
         return
-    folder = given.rstrip("*").rstrip("/")
+    folder = pattern.rstrip("*").rstrip("/")
     if not (names := sources.get(Key("secrets", folder))):
         raise Missing(f"no secrets exist at {folder}")
     for name in names:
@@ -98,13 +101,17 @@ def _paths(sources: Sources, given: str) -> Iterator[str]:
 
 
 def _variables(sources: Sources, path: str) -> Iterator[tuple[str, str]]:
-    """The name and template for each value of a secret."""
+    """Yield a variable name and a template for each value of a secret."""
     data: Any = sources.get(Key("secret", path)).fields["Data"]
-    place = ".Data"
+    data_expression = ".Data"
     if isinstance(data.get("data"), dict) and "metadata" in data:  # KV version 2
-        data, place = data["data"], ".Data.data"
+        data, data_expression = data["data"], ".Data.data"
     for key in sorted(data):
-        value = f"{place}.{key}" if re.fullmatch(r"[^\W\d]\w*", key) else f"index {place} {json.dumps(key)}"
+        value = (
+            f"{data_expression}.{key}"
+            if re.fullmatch(r"[^\W\d]\w*", key)
+            else f"index {data_expression} {json.dumps(key)}"
+        )
         secret = json.dumps(sources.data_path(path))
         yield _name(f"{path.rpartition('/')[2]}/{key}"), f"{{{{ with secret {secret} }}}}{{{{ {value} }}}}{{{{ end }}}}"
 
@@ -114,5 +121,5 @@ def _name(text: str) -> str:
 
 
 def _free(name: str, path: str, taken: dict[str, str]) -> str:
-    """A name for a variable. If two secrets have the same last part, the whole path is used."""
+    """Return ``name``, prefixed with the secret's folder if another secret has already taken it."""
     return _name(f"{path.rpartition('/')[0]}/{name}") if name in taken else name

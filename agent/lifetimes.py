@@ -1,4 +1,4 @@
-"""When to renew tokens and leases, and how long to wait after errors."""
+"""Renewal schedules for tokens and leases, and backoff after errors."""
 
 from __future__ import annotations
 
@@ -6,27 +6,31 @@ import secrets
 import time
 from typing import NamedTuple
 
-_SPREAD = 0.1  # on both sides, so that many agents do not ask at the same time
+_SPREAD = 0.1  # in both directions, so that many agents do not send requests at the same time
 LOOK_SECONDS = 60.0
-"""The longest wait between two calls of ``Elapsed``, so that it notices in time what a timer does not count."""
-_JUMP_SECONDS = 10.0  # smaller corrections of the time do not matter
+"""The longest sleep between two clock readings, so that a suspension, which timers do not count, is detected in
+time.
+"""
+_JUMP_SECONDS = 10.0  # smaller clock corrections do not matter
 DENIED = "1 error occurred:\n\t* permission denied"
-"""The error if the policies of a token do not allow a request. If the token does not exist, it is another one."""
+"""The error when a token's policies deny a request. A token that does not exist gets a different error."""
 
 
 def is_temporary(status: int) -> bool:
-    """Whether the same request may succeed soon: the server is sealed or busy, has a quota, or waits for its data."""
+    """Return whether a retry may succeed: the server is sealed, busy, rate limiting, or has not yet caught up."""
     return status >= 500 or status in (412, 429)
 
 
 def spread(seconds: float) -> float:
-    """A little more or less than ``seconds``."""
+    """Return ``seconds`` with up to 10% of random jitter in either direction."""
     return seconds * (1 - _SPREAD + 2 * _SPREAD * secrets.randbelow(1001) / 1000)
 
 
 class Elapsed:
-    """Measures durations in seconds, as ``time.monotonic`` does. But it also counts when the machine was suspended, and
-    when its time was set ahead, as after a start without a battery for the clock. Leases may have expired then."""
+    """A monotonic clock, in seconds, that also counts suspension and forward jumps of the system time.
+
+    The time jumps, for example, after a machine without a clock battery boots. Leases may have expired in either case.
+    """
 
     def __init__(self) -> None:
         self._offset = time.time() - time.monotonic()
@@ -41,23 +45,25 @@ class Elapsed:
 
 
 class Plan(NamedTuple):
-    """What to do with a token or a lease at the time ``due``: renew it, or get a new one. It expires at ``ends``."""
+    """The next action for a token or lease: at the time ``due``, renew it if ``renews`` is set, or else replace it."""
 
     due: float
     renews: bool
     ends: float
 
 
-def plan(now: float, ttl: float, first_ttl: float, renewable: bool, share: float = 0.8) -> Plan:
-    """``ttl`` is the remaining lifetime in seconds, ``first_ttl`` the one that was granted at first. If a renewal
-    grants less than half of that, the maximum lifetime is near, and renewing again would not help for long. ``share``:
-    the part of a lifetime after which something is replaced that is not renewed."""
+def plan(now: float, ttl: float, first_ttl: float, renewable: bool, fraction: float = 0.8) -> Plan:
+    """Schedule the renewal or replacement of a token or lease.
+
+    ``ttl`` is the remaining lifetime in seconds, and ``first_ttl`` the one originally granted. If a renewal grants less
+    than half of that, the maximum TTL is near, so the secret is replaced after ``fraction`` of its lifetime instead.
+    """
     renews = renewable and ttl >= first_ttl / 2
-    return Plan(now + min(spread(ttl * (0.6 if renews else share)), ttl * 0.98), renews, now + ttl)
+    return Plan(now + min(spread(ttl * (0.6 if renews else fraction)), ttl * 0.98), renews, now + ttl)
 
 
 class Backoff:
-    """Growing pauses after errors, in seconds."""
+    """Exponential backoff with jitter, in seconds."""
 
     def __init__(self, shortest: float, longest: float) -> None:
         self._shortest, self._longest = shortest, max(shortest, longest)

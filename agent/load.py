@@ -1,4 +1,4 @@
-"""Reads the configuration files of Vault's agent: HCL or JSON, also as the agent injector writes them."""
+"""Loads Vault Agent configuration files in HCL or JSON, including those that the agent injector writes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _PROCESS = ("log_file", "log_format", "log_level", "log_rotate_bytes", "log_rota
 _BLOCKS = ("vault", "auto_auth", "template", "template_config", "env_template", "exec", "listener", "cache",
            "api_proxy", "telemetry")  # fmt: skip
 _LISTS = ("templates", "env_templates", "listeners")
-"""Of these, several files can each have some."""
+"""Fields whose values are concatenated across files instead of replaced."""
 _IGNORED_IN_PROXIES: Known = dict.fromkeys(
     ("enforce_consistency", "when_inconsistent"), ("debug", "the server itself waits for its data")
 )
@@ -61,11 +61,11 @@ def load(paths: Iterable[str]) -> AgentConfig:
     merged: dict[str, Any] = {}
     lists: dict[str, Any] = dict.fromkeys(_LISTS, ())
     notices: list[tuple[str, str]] = []
-    for found, told in decode_each(paths, _decode):
+    for file_values, file_notices in decode_each(paths, _decode):
         for name in _LISTS:
-            lists[name] += found.pop(name)
-        merged |= found
-        notices += told
+            lists[name] += file_values.pop(name)
+        merged |= file_values
+        notices += file_notices
     shared = {name: merged.pop(name) for name in _PROCESS if name in merged}
     config = AgentConfig(
         process=ServerConfig(sources=paths, notices=tuple(notices), **shared),
@@ -88,7 +88,10 @@ def _decode(text: str, source: str) -> tuple[dict[str, Any], list[tuple[str, str
 
 
 class _Reader(BlockReader):
+    """Converts the blocks of one file to configuration objects, and collects problems and notices."""
+
     def document(self, root: Block) -> dict[str, Any]:
+        """Return the ``AgentConfig`` fields and process directives that a file sets."""
         shared = Block(tuple(item for item in root.items if item.key in _PROCESS), root.line)
         rest = Block(tuple(item for item in root.items if item.key not in _PROCESS), root.line)
         values = self.fields(ServerConfig, shared, "", {}) | self.fields(AgentConfig, rest, "", _IGNORED, _BLOCKS)
@@ -107,23 +110,23 @@ class _Reader(BlockReader):
                 values[name] = cls(**self.fields(cls, block, name, _IGNORED_IN_PROXIES, ("persist",)))
                 for persist in self.typed(block, "persist"):
                     values["persist"] = self.persist(*persist)
-        values["listeners"] = tuple(self.listener(*found) for found in self.typed(root, "listener"))
+        values["listeners"] = tuple(self.listener(*typed_block) for typed_block in self.typed(root, "listener"))
         values["templates"] = tuple(self.template(block, line) for _, block, line in root.blocks("template"))
         self.unknown_names = "error"  # as in Vault
         variables = root.blocks("env_template", 1)
         values["env_templates"] = tuple(self.variable(name, block, line) for (name,), block, line in variables)
-        if program := self.single(root, "exec"):
-            values["exec"] = ExecConfig(**self.fields(ExecConfig, program, "exec", {}))
+        if exec_block := self.single(root, "exec"):
+            values["exec"] = ExecConfig(**self.fields(ExecConfig, exec_block, "exec", {}))
             if not values["exec"].command:
-                self.problem(program.line, "exec needs a command")
+                self.problem(exec_block.line, "exec needs a command")
         return values
 
     def telemetry(self, block: Block) -> TelemetryConfig:
         for item in block.items:
             if item.key in _ONLY_OF_SERVERS:
                 self.unknown(item, "telemetry", _ONLY_OF_SERVERS, [])
-        own = Block(tuple(item for item in block.items if item.key not in _ONLY_OF_SERVERS), block.line)
-        return TelemetryConfig(**self.fields(TelemetryConfig, own, "telemetry", known.TELEMETRY))
+        agent_block = Block(tuple(item for item in block.items if item.key not in _ONLY_OF_SERVERS), block.line)
+        return TelemetryConfig(**self.fields(TelemetryConfig, agent_block, "telemetry", known.TELEMETRY))
 
     def persist(self, type_: str, block: Block, line: int) -> PersistConfig:
         if type_ != "kubernetes":
@@ -145,17 +148,17 @@ class _Reader(BlockReader):
     def listener(self, type_: str, block: Block, line: int) -> AgentListenerConfig:
         if type_ not in ("tcp", "unix"):
             self.problem(line, f'listener "{type_[:32]}": must be "tcp" or "unix"')
-        where, own = f'listener "{type_}"', ("agent_api", "proxy_api")
-        values = self.fields(ListenerConfig, block, where, known.LISTENER, ("type", *own))
+        where, api_block_names = f'listener "{type_}"', ("agent_api", "proxy_api")
+        values = self.fields(ListenerConfig, block, where, known.LISTENER, ("type", *api_block_names))
         listener = ListenerConfig(type=type_, origin=at(self.source, line, "listener"), **values)
         for text in listener_problems(listener):
             self.problem(line, text)
         if listener.tls_acme_domains:
             self.problem(line, "tls_acme_domains: only servers get certificates by themselves; set tls_cert_file")
         api: dict[str, Any] = {}
-        for name in own:
-            if found := self.single(block, name):
-                api |= self.fields(OwnApiConfig, found, name, {})
+        for name in api_block_names:
+            if api_block := self.single(block, name):
+                api |= self.fields(OwnApiConfig, api_block, name, {})
         return AgentListenerConfig(listener=completed_listener(listener, 0.0), api=OwnApiConfig(**api))
 
     def template(self, block: Block, line: int) -> FileTemplateConfig:
@@ -170,24 +173,26 @@ class _Reader(BlockReader):
         return template
 
     def single(self, parent: Block, key: str) -> Block | None:
-        """The block with this name, of which there is at most one."""
-        found = list(parent.blocks(key))
-        for _, _, line in found[1:]:
-            self.problem(line, f"only one {key} block is permitted; another is on line {found[0][2]}")
-        return found[0][1] if found else None
+        """Return the block named ``key``, or None. Reports a problem if there are several."""
+        blocks = list(parent.blocks(key))
+        for _, _, line in blocks[1:]:
+            self.problem(line, f"only one {key} block is permitted; another is on line {blocks[0][2]}")
+        return blocks[0][1] if blocks else None
 
     def typed(self, parent: Block, key: str) -> Iterator[tuple[str, Block, int]]:
-        """All ``key "TYPE" { ... }`` blocks. The type may also be a directive in the block."""
+        """Yield the type, body and line of each ``key "TYPE" { ... }`` block. The type may also be a directive in the
+        block.
+        """
         for item in parent.all(key):
             for value in item.value if isinstance(item.value, list) else [item.value]:
                 if not isinstance(value, Block):
                     self.problem(item.line, f'{key} must be a block: {key} "TYPE" {{ ... }}')
                     continue
-                given: tuple[Any, ...] = item.labels or tuple(each.value for each in value.all("type"))
+                labels: tuple[Any, ...] = item.labels or tuple(type_item.value for type_item in value.all("type"))
                 inner = value.items[0].value if len(value.items) == 1 else None
-                if len(given) == 1 and isinstance(given[0], str):
-                    yield given[0].lower(), value, item.line
-                elif not given and isinstance(inner, Block):  # {"method": {"approle": { ... }}}
+                if len(labels) == 1 and isinstance(labels[0], str):
+                    yield labels[0].lower(), value, item.line
+                elif not labels and isinstance(inner, Block):  # {"method": {"approle": { ... }}}
                     yield value.items[0].key.lower(), inner, item.line
                 else:
                     self.problem(item.line, f'{key} needs a type: {key} "TYPE" {{ ... }}')
@@ -195,8 +200,10 @@ class _Reader(BlockReader):
     def auto_auth(self, block: Block) -> AutoAuthConfig | None:
         values = self.fields(AutoAuthConfig, block, "auto_auth", {}, ("method", "sink", "sinks"))
         groups = [block, *(inner for _, inner, _ in block.blocks("sinks"))]
-        values["sinks"] = tuple(self.sink(*found) for group in groups for found in self.typed(group, "sink"))
-        methods = [self.method(*found) for found in self.typed(block, "method")]
+        values["sinks"] = tuple(
+            self.sink(*typed_block) for group in groups for typed_block in self.typed(group, "sink")
+        )
+        methods = [self.method(*typed_block) for typed_block in self.typed(block, "method")]
         if len(methods) != 1:
             self.problem(block.line, "auto_auth needs exactly one method block")
         return AutoAuthConfig(method=methods[0], **values) if methods and methods[0] else None
@@ -229,7 +236,7 @@ class _Reader(BlockReader):
 
 
 def _check(config: AgentConfig, source: str) -> None:
-    """Check what several blocks have to say together. Raises ConfigError."""
+    """Validate the constraints between blocks. Raises ConfigError if one is violated."""
     auth = config.auto_auth
     if config.cache and config.api_proxy and config.cache.use_auto_auth_token and config.api_proxy.use_auto_auth_token:
         raise ConfigError(f"{source}: use_auto_auth_token is in api_proxy and in cache; remove it from cache")
@@ -239,7 +246,7 @@ def _check(config: AgentConfig, source: str) -> None:
         raise ConfigError(f"{source}: a cache needs a listener or a template")
     if config.exec and config.templates:
         raise ConfigError(f"{source}: template and env_template blocks cannot be used together")
-    if len({each.name for each in config.env_templates}) < len(config.env_templates):
+    if len({template.name for template in config.env_templates}) < len(config.env_templates):
         raise ConfigError(f"{source}: two env_template blocks have the same name")
     templates = config.templates or config.env_templates
     if auth is None:

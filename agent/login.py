@@ -1,4 +1,4 @@
-"""Keeps the agent logged in: it logs in, renews the token, writes it to the sinks, and logs in anew in time."""
+"""Auto-auth: logs in, renews the token, writes it to the sinks, and logs in again before it expires."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from .sinks import Sink, SinkError, wrapping
 
 _log = logging.getLogger("caveau.agent.auth")
 
-_SINK_SECONDS = 2.0  # until a sink that failed is tried again
+_SINK_SECONDS = 2.0
 _MIN_BACKOFF, _MAX_BACKOFF = 1.0, 300.0
-_LONGEST_WAIT = 1e6  # seconds
+_LONGEST_WAIT = 1e6
 _SAVED = "token"
 _INVALID = frozenset({400, 403, 404})
-"""How a server answers if a token does not exist any more."""
+"""The statuses that a server returns for a token that no longer exists."""
 
 
 class LoginFailed(Exception):
@@ -32,8 +32,9 @@ class LoginFailed(Exception):
 
 
 class Token(NamedTuple):
-    """``ttl`` is in seconds, 0 for a token that does not expire. With ``wrapped``, the text is about a wrapping token,
-    and only the reader of the sink can use it."""
+    """An auto-auth token. ``ttl`` is in seconds, and 0 if the token does not expire. If ``wrapped`` is set, ``text`` is
+    the JSON wrap info, and only the reader of the sink can use it.
+    """
 
     text: str
     ttl: float
@@ -42,8 +43,11 @@ class Token(NamedTuple):
 
 
 class Login:
-    """``on_token`` is called with each new token that the agent itself can use, and ``on_written`` when all sinks have
-    it. The token of the last agent is used first, if there is one in ``saved``."""
+    """The auto-auth loop.
+
+    ``on_token`` is called with each new unwrapped token, and ``on_written`` once all sinks have it. If ``saved`` has
+    the token of a previous agent run, that is tried first.
+    """
 
     def __init__(
         self,
@@ -60,7 +64,7 @@ class Login:
         self._saved = saved
         self._previous = str(saved.restored.get(_SAVED, {}).get("token") or "")
         self._backoff = Backoff(config.method.min_backoff or _MIN_BACKOFF, config.method.max_backoff or _MAX_BACKOFF)
-        self._sinks = [Sink(each) for each in config.sinks]
+        self._sinks = [Sink(sink_config) for sink_config in config.sinks]
         self._woken, self._stopped = Event(), Event()
         self._doubted = False
         self.successes = self.failures = 0
@@ -70,7 +74,7 @@ class Login:
         self._woken.set()
 
     def doubt(self) -> None:
-        """Check whether the token is still valid, because the server has refused it."""
+        """Ask the loop to check whether the token is still valid, because the server has denied a request with it."""
         self._doubted = True
         self._woken.set()
 
@@ -87,7 +91,7 @@ class Login:
         self._woken.clear()
 
     def _log_in(self) -> Token | None:
-        """Log in. After an error, wait and return None."""
+        """Log in and return the token. After an error, back off and return None."""
         _log.info("authenticating")
         try:
             token = self._new_token()
@@ -109,6 +113,7 @@ class Login:
         return token
 
     def _new_token(self) -> Token:
+        """Return the restored token if it is still valid, or else log in with the configured auth method."""
         if self._previous:
             try:
                 return self._known(self._client, self._previous)
@@ -117,31 +122,31 @@ class Login:
                     raise
                 _log.info("the restored token has expired")
                 self._previous = ""
-        path, given = self._method.login(self._client)
+        path, params = self._method.login(self._client)
         client = self._method.client(self._client)
         if not path:
-            return self._known(client, given["token"])
+            return self._known(client, params["token"])
         mount = f"{self._config.method.mount_path}/{path}"
         if seconds := self._config.method.wrap_ttl:
-            wrapped = (wrapping(client, seconds).write(mount, given) or {}).get("wrap_info")
+            wrapped = (wrapping(client, seconds).write(mount, params) or {}).get("wrap_info")
             if not wrapped:
                 raise NoCredentials("the server did not wrap the token")
             return Token(dumps(wrapped) + "\n", 0, renewable=False, wrapped=True)
-        auth = (client.write(mount, given) or {}).get("auth") or {}
+        auth = (client.write(mount, params) or {}).get("auth") or {}
         if not auth.get("client_token"):
             raise NoCredentials("the login needs a second factor, or the server returned no token")
         return Token(auth["client_token"], float(auth.get("lease_duration") or 0), bool(auth.get("renewable")))
 
     def _known(self, client: Client, text: str) -> Token:
-        """A token that exists already."""
-        found = (client.with_(token=text).secret("GET", "auth/token/lookup-self") or {}).get("data") or {}
-        ttl = float(found.get("ttl") or 0)
-        if not ttl and found.get("expire_time"):
+        """Look up an existing token to get its TTL and whether it is renewable."""
+        data = (client.with_(token=text).secret("GET", "auth/token/lookup-self") or {}).get("data") or {}
+        ttl = float(data.get("ttl") or 0)
+        if not ttl and data.get("expire_time"):
             ttl = 1.0  # it is rounded down, and 0 would mean that the token does not expire
-        return Token(text, ttl, bool(found.get("renewable")))
+        return Token(text, ttl, bool(data.get("renewable")))
 
     def _keep(self, token: Token) -> None:
-        """Renew a token and write it to the sinks, until there has to be a new one."""
+        """Keep renewing a token and write it to the sinks. Returns when a new login is needed or the agent stops."""
         unwritten = self._write(self._sinks, token.text)
         client = self._method.client(self._client).with_(token=token.text)
         check = self._method.check_seconds if self._config.enable_reauth_on_new_credentials else 0.0
@@ -172,23 +177,26 @@ class Login:
                 return
             next_plan = renewed
 
-    def _renewed(self, client: Client, token: Token, before: Plan) -> Plan | None:
-        """Renew the token. After an error that may pass, the plan is to try again. None if the token has ended."""
+    def _renewed(self, client: Client, token: Token, current_plan: Plan) -> Plan | None:
+        """Renew the token and return the next plan, which is a retry after a transient error.
+
+        Returns None if the token has expired or was revoked.
+        """
         try:
             auth = (client.write("auth/token/renew-self", {}) or {}).get("auth") or {}
         except ClientError as error:
             now = self._clock()
-            if now >= before.ends or (isinstance(error, APIError) and error.status in _INVALID):
+            if now >= current_plan.ends or (isinstance(error, APIError) and error.status in _INVALID):
                 return None
-            pause = min(self._backoff.next(), max(before.ends - now, 0.0))
+            pause = min(self._backoff.next(), max(current_plan.ends - now, 0.0))
             _log.warning("cannot renew the token", extra=values(error=cause(error), backoff=f"{pause:.2f}s"))
-            return Plan(now + pause, True, before.ends)
+            return Plan(now + pause, True, current_plan.ends)
         self._backoff.reset()
         _log.info("renewed the token")
         return plan(self._clock(), float(auth.get("lease_duration") or 0), token.ttl, bool(auth.get("renewable")))
 
     def _is_valid(self, client: Client) -> bool:
-        """Whether the server still knows the token. If it cannot be reached, that is assumed."""
+        """Return whether the token is still valid. It is assumed to be if the server is unreachable."""
         try:
             client.secret("GET", "auth/token/lookup-self")
         except APIError as error:
@@ -205,7 +213,7 @@ class Login:
             return False
 
     def _write(self, sinks: Iterable[Sink], text: str) -> list[Sink]:
-        """Write to sinks. Returns those that failed."""
+        """Write the token to ``sinks``, and return those that failed."""
         failed = []
         for sink in sinks:
             try:

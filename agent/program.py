@@ -1,4 +1,4 @@
-"""``caveau run``: runs a program with secrets, without a configuration file."""
+"""``caveau run``: runs a command with secrets in its environment, without a configuration file."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ from .supervisor import Supervisor
 from .variables import left_out, objection
 
 _MEMORY = "/dev/shm"  # noqa: S108 - a file system in memory; the files are in a private folder
-_NAME = re.compile(r"(?!\.)[^=\0/]+")  # also of a file
-_FILE = "_FILE"  # after the name of a variable that has the path of a file
+_NAME = re.compile(r"(?!\.)[^=\0/]+")  # must also be a valid file name
+_FILE = "_FILE"  # appended to the name of a variable that holds a file path
 
 
 class CurrentToken(Method):
-    """The token that all commands use. A new one is noticed, for example after ``caveau login``."""
+    """An auth method that uses the CLI's current token, and detects a new one, for example after ``caveau login``."""
 
     def __init__(self) -> None:
         self._used = ""
@@ -62,9 +62,11 @@ class CurrentToken(Method):
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Fields of a secret that become variables. ``given``: its path as in ``caveau kv``, ``path``: that of the API,
-    ``inner``: the place of the fields in the answer. ``names``: the field for each variable. Empty: all fields become
-    variables, with their own names."""
+    """A secret whose fields become environment variables.
+
+    ``cli_path`` is its path as in ``caveau kv``, ``path`` its API path, and ``data_expression`` the template expression
+    for its fields. ``names`` maps variables to fields. If it is empty, every field becomes a variable of the same name.
+    """
 
     given: str
     path: str
@@ -73,8 +75,9 @@ class Source:
 
 
 class Fields:
-    """A target that gets the fields of a secret. ``variables`` has the values. ``suffix``: what follows their names in
-    the environment."""
+    """A render target that stores the fields of a secret in ``variables``. ``suffix`` is what will be appended to their
+    names in the environment.
+    """
 
     destination = sandbox = ""
     wait = (0.0, 0.0)
@@ -88,26 +91,30 @@ class Fields:
         self._left_out: Mapping[str, str] = {}
 
     def put(self, text: str) -> None:
-        found: dict[str, Any] = json.loads(text or "{}")
-        names = self._source.names or self._ordinary(found)
-        if missing := sorted(field for field in names.values() if field not in found):
+        data: dict[str, Any] = json.loads(text or "{}")
+        names = self._source.names or self._ordinary(data)
+        if missing := sorted(field for field in names.values() if field not in data):
             raise OSError(0, f"there is no field {missing[0]}")
         self.variables.clear()
         for name, field in names.items():
-            value = found[field]
+            value = data[field]
             self.variables[name] = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
     def _ordinary(self, fields: Iterable[str]) -> dict[str, str]:
-        """The fields whose names a secret may choose. Says which others there are."""
-        objections = {name: why for name in fields if (why := objection(name, self._suffix))}
-        if objections and objections != self._left_out:
+        """Map each field that is safe as a variable name to itself, and warn about the others."""
+        rejected = {name: reason for name in fields if (reason := objection(name, self._suffix))}
+        if rejected and rejected != self._left_out:
             path = self._source.given
-            terminal.warn(left_out(path, objections, f"To set one, name it: -env=NAME={path}#FIELD"))
-        self._left_out = objections
-        return {name: name for name in fields if name not in objections}
+            terminal.warn(left_out(path, rejected, f"To set one, name it: -env=NAME={path}#FIELD"))
+        self._left_out = rejected
+        return {name: name for name in fields if name not in rejected}
 
 
 class ProgramAgent(Agent):
+    """The agent behind ``caveau run``. ``to_environment`` converts secret values to the child's environment
+    variables.
+    """
+
     def __init__(
         self,
         config: AgentConfig,
@@ -124,7 +131,7 @@ class ProgramAgent(Agent):
 
     def targets(self) -> Sequence[Target]:
         assert self.supervisor is not None
-        self.supervisor.variables = ChainMap(*(each.variables for each in reversed(self._fields)))
+        self.supervisor.variables = ChainMap(*(target.variables for target in reversed(self._fields)))
         return self._fields
 
     def on_rendered(self) -> None:
@@ -133,7 +140,7 @@ class ProgramAgent(Agent):
             self.renderer.keep_trying()
 
     def reload(self, reload: Callable[[], AgentConfig]) -> None:
-        """Pass SIGHUP on to the program."""
+        """Forward SIGHUP to the child process."""
         if self.supervisor is not None:
             self.supervisor.signal(signal.SIGHUP)
 
@@ -161,20 +168,23 @@ def run_program(run: Invocation) -> int:
         raise CommandError(str(error), 1) from None
     start_logging(config.process)
     with contextlib.ExitStack() as stack:
-        present = stack.enter_context(_files()) if flags.on("files") else dict
-        fields = [Fields(each, _FILE if flags.on("files") else "") for each in sources]
-        return ProgramAgent(config, run.client, fields, present, change_signal).run(lambda: config)
+        to_environment = stack.enter_context(_files()) if flags.on("files") else dict
+        fields = [Fields(source, _FILE if flags.on("files") else "") for source in sources]
+        return ProgramAgent(config, run.client, fields, to_environment, change_signal).run(lambda: config)
 
 
 def _sources(client: Client, flags: Flags) -> Iterator[Source]:
-    """The secrets, those with chosen names last: they have priority. Raises CommandError."""
-    chosen: dict[str, dict[str, str]] = {}
+    """Yield the secrets that the flags select. Those from ``-env`` come last, because they take precedence.
+
+    Raises CommandError if a flag is malformed or a mount cannot be found.
+    """
+    names_by_path: dict[str, dict[str, str]] = {}
     for name, source in flags.pairs("env").items():
         path, sign, field = source.rpartition("#")
         if not sign or not path or not field or not _NAME.fullmatch(name):
             raise CommandError(f"-env={name}={source}: write -env=NAME=PATH#FIELD", 1)
-        chosen.setdefault(path, {})[name] = field
-    for path, names in [*((each, {}) for each in flags.texts("secret")), *chosen.items()]:
+        names_by_path.setdefault(path, {})[name] = field
+    for path, names in [*((secret_path, {}) for secret_path in flags.texts("secret")), *names_by_path.items()]:
         path = clean(path.strip()).strip("/")
         try:
             mount, version = mount_of(client, path)
@@ -188,21 +198,25 @@ def _sources(client: Client, flags: Flags) -> Iterator[Source]:
 
 @contextlib.contextmanager
 def _files() -> Iterator[Callable[[dict[str, str]], dict[str, str]]]:
-    """Write the values to files in memory. The program gets their paths, as ``PASSWORD_FILE`` for ``PASSWORD``."""
-    folder = Path(tempfile.mkdtemp(prefix="caveau-", dir=_MEMORY if Path(_MEMORY).is_dir() else None))
+    """Yield a function that writes values to files in a private, preferably in-memory directory, which is removed on
+    exit.
+
+    The function returns the variables with their paths, such as ``PASSWORD_FILE`` for ``PASSWORD``.
+    """
+    directory = Path(tempfile.mkdtemp(prefix="caveau-", dir=_MEMORY if Path(_MEMORY).is_dir() else None))
 
     def present(variables: dict[str, str]) -> dict[str, str]:
         for name, value in variables.items():
-            write_private(folder / name, value.encode(errors="surrogateescape"))
-        for old in folder.iterdir():
+            write_private(directory / name, value.encode(errors="surrogateescape"))
+        for old in directory.iterdir():
             if old.name not in variables:
                 old.unlink()
-        return {f"{name}{_FILE}": str(folder / name) for name in variables}
+        return {f"{name}{_FILE}": str(directory / name) for name in variables}
 
     try:
         yield present
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 RUN = Command(

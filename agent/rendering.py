@@ -1,4 +1,4 @@
-"""Renders templates, again and again as their secrets change."""
+"""Renders templates, and renders them again whenever their secrets change."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class RenderFailed(Exception):
 
 
 class Target(Protocol):
-    """Where the text of a template goes."""
+    """The destination of a rendered template."""
 
     destination: str
     sandbox: str
@@ -42,17 +42,21 @@ class Target(Protocol):
     def config(self) -> TemplateConfig: ...
 
     def put(self, text: str) -> Command | None:
-        """Returns what to run because the text is another one. Raises OSError."""
+        """Store the rendered text, and return the command to run, if any, because it changed. Raises OSError on
+        failure.
+        """
 
 
 class Command(NamedTuple):
-    """``seconds``: how long it may take; 0 for any time."""
+    """A command to run after rendering, with its timeout in seconds; 0 means no timeout."""
 
     words: tuple[str, ...]
     seconds: float
 
 
 class File:
+    """A render target that writes to a file."""
+
     def __init__(self, config: FileTemplateConfig) -> None:
         self.wait = config.wait
         self.destination, self.sandbox = config.destination, config.sandbox_path
@@ -70,26 +74,27 @@ class File:
 
 
 def _run(command: Command, path: str) -> None:
-    """Run the command of the rendered file ``path``."""
-    told = values(path=path)
+    """Run the command for the rendered file ``path``, and kill it on timeout. Failures are only logged."""
+    log_fields = values(path=path)
     try:
-        # With a process group of its own, all that it has started can be ended too.
+        # A separate process group lets us kill its child processes too.
         process = subprocess.Popen(command.words, stdin=subprocess.DEVNULL, process_group=0)  # noqa: S603
     except OSError as error:
-        _log.error("the command has failed: %s", cause(error), extra=told)
+        _log.error("the command has failed: %s", cause(error), extra=log_fields)
         return
     try:
         if code := process.wait(command.seconds or None):
-            _log.error("the command has failed: exit code %d", code, extra=told)
+            _log.error("the command has failed: exit code %d", code, extra=log_fields)
     except subprocess.TimeoutExpired:
-        _log.error("the command took more than %g seconds", command.seconds, extra=told)
+        _log.error("the command took more than %g seconds", command.seconds, extra=log_fields)
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
 
 
 class Patience(NamedTuple):
-    """How to deal with errors: after ``attempts``, the agent ends if it should. The pauses between them are in
-    seconds."""
+    """The retry policy for templates. With ``exit_on_retry_failure``, the agent exits after ``attempts`` failures.
+    Backoff is in seconds.
+    """
 
     attempts: int
     shortest: float
@@ -109,29 +114,33 @@ class _Failures:
 
 
 class _Rendering:
-    """A template and its state: ``due`` is when to render it, ``since`` when it first had to be."""
+    """A template and its schedule: ``due`` is when to render it, and ``since`` when the first pending change
+    occurred.
+    """
 
     def __init__(self, target: Target, functions: Mapping[str, Callable[..., Any]], patience: Patience) -> None:
         self.target, self.failures = target, _Failures(patience)
         self.used: set[Key] = set()
         self.due, self.since = 0.0, 0.0
         self._functions = functions
-        self._source: bytes | None = None  # an empty one is a template, too
+        self._source: bytes | None = None  # None, because an empty template is valid
         self.read()
 
     def read(self) -> bool:
-        """Read the template. Returns whether it is another one than before. Raises ConfigError."""
+        """Load and parse the template, and return whether it has changed. Raises ConfigError if it is unreadable or
+        invalid.
+        """
         config = self.target.config
         try:
             source = config.contents.encode() or Path(config.source).read_bytes()
             if source == self._source:
                 return False
-            self._source = source  # also if it is invalid: once is enough to say so
+            self._source = source  # even if invalid, so that the error is reported only once
             text = source.decode("utf-8-sig")
             template = Template(text, config.left_delimiter, config.right_delimiter, config.error_on_missing_key)
             denied = dict.fromkeys(config.function_denylist, "function_denylist forbids it")
             template.check(
-                {name: each for name, each in self._functions.items() if name not in denied},
+                {name: function for name, function in self._functions.items() if name not in denied},
                 UNSUPPORTED_FUNCTIONS | denied,
             )
         except (OSError, UnicodeDecodeError) as error:
@@ -142,16 +151,18 @@ class _Rendering:
         return True
 
     def change(self, now: float) -> None:
-        """Render soon. Several changes in a short time are rendered once."""
-        shortest, longest = self.target.wait
+        """Schedule rendering after a change. Changes in quick succession are rendered once."""
+        min_wait, max_wait = self.target.wait
         if self.due == _NEVER:
             self.since = now
-        self.due = min(now + shortest, self.since + longest)
+        self.due = min(now + min_wait, self.since + max_wait)
 
 
 class Renderer:
-    """``on_settled`` is called when all templates are rendered. ``on_refused`` is called if the server refuses the
-    token."""
+    """Keeps templates rendered.
+
+    ``on_settled`` is called when all templates are rendered, and ``on_denied`` when the server denies a request.
+    """
 
     def __init__(
         self,
@@ -160,18 +171,18 @@ class Renderer:
         client: Client,
         patience: Patience,
         on_settled: Callable[[], None],
-        on_refused: Callable[[], None],
+        on_denied: Callable[[], None],
         saved: Saved,
         clock: Callable[[], float] | None = None,
     ) -> None:
         self._config, self._clock = config, clock or Elapsed()
-        files = [each.destination for each in targets if isinstance(each, File)]
+        files = [target.destination for target in targets if isinstance(target, File)]
         self._sources = Sources(client, config, saved, self._clock, files)
         functions = self._sources.functions(set())
-        self._renderings = [_Rendering(each, functions, patience) for each in targets]
+        self._renderings = [_Rendering(target, functions, patience) for target in targets]
         self._patience = patience
-        self._failures: dict[Key, _Failures] = {}  # of secrets that are rendered already
-        self._on_settled, self._on_refused = on_settled, on_refused
+        self._failures: dict[Key, _Failures] = {}  # for secrets that have already been rendered
+        self._on_settled, self._on_refused = on_settled, on_denied
         self._token = ""
         self._woken = Event()
         self._stopping = self._reloads = False
@@ -186,7 +197,7 @@ class Renderer:
         self._woken.set()
 
     def keep_trying(self) -> None:
-        """From this time on, log errors instead of ending, as if ``exit_on_retry_failure`` was not set."""
+        """Log errors from now on instead of exiting, as if ``exit_on_retry_failure`` were not set."""
         self._config = replace(self._config, exit_on_retry_failure=False)
 
     def reload(self) -> None:
@@ -196,56 +207,57 @@ class Renderer:
 
     def run(self) -> None:
         """Render until ``stop``. Raises RenderFailed."""
-        used = ""
+        current_token = ""
         while not self._stopping:
-            if self._token != used:
-                used = self._token
-                self._sources.use(used)
+            if self._token != current_token:
+                current_token = self._token
+                self._sources.use(current_token)
                 self._failures.clear()
-                for each in self._renderings:
-                    each.change(self._clock())
+                for rendering in self._renderings:
+                    rendering.change(self._clock())
             if self._reloads:
                 self._reloads = False
                 self._read_templates()
-            pause = self._work() if used else _NEVER
+            pause = self._work() if current_token else _NEVER
             self._woken.wait(min(pause, LOOK_SECONDS))
             self._woken.clear()
 
     def _read_templates(self) -> None:
-        for each in self._renderings:
+        for rendering in self._renderings:
             try:
-                if each.read():
-                    each.change(self._clock())
+                if rendering.read():
+                    rendering.change(self._clock())
             except ConfigError as error:
                 _log.error("the template is not reloaded: %s", error)
 
     def _work(self) -> float:
-        """Do what is due. Returns the seconds until there is something else."""
+        """Refresh the secrets and render the templates that are due. Returns the seconds until more work is due."""
         for key, changed in self._sources.refresh(self._not_refreshed):
             self._failures.pop(key, None)
-            for each in self._renderings:
-                if changed and key in each.used:
-                    each.change(self._clock())
-        busy = any(each.due < _NEVER for each in self._renderings)
-        # Each runs once, after all its files are there, such as a certificate and its key.
+            for rendering in self._renderings:
+                if changed and key in rendering.used:
+                    rendering.change(self._clock())
+        busy = any(rendering.due < _NEVER for rendering in self._renderings)
+        # Each command runs once, after all of its files are written, such as a certificate and its key.
         commands: dict[Command, str] = {}
         try:
-            for each in self._renderings:
-                if each.due <= self._clock() and not self._stopping and (command := self._render(each)):
-                    commands.setdefault(command, each.target.destination)
+            for rendering in self._renderings:
+                if rendering.due <= self._clock() and not self._stopping and (command := self._render(rendering)):
+                    commands.setdefault(command, rendering.target.destination)
         finally:
             for command, path in commands.items():
                 _run(command, path)
-        due = min(each.due for each in self._renderings)
+        due = min(rendering.due for rendering in self._renderings)
         if due == _NEVER:
-            used = {key for each in self._renderings for key in each.used}
+            used = {key for rendering in self._renderings for key in rendering.used}
             self._sources.forget_unused(used)
-            self._failures = {key: each for key, each in self._failures.items() if key in used}
+            self._failures = {key: failures for key, failures in self._failures.items() if key in used}
             if busy:
                 self._on_settled()
         return max(0.0, min(due, self._sources.due) - self._clock())
 
     def _render(self, rendering: _Rendering) -> Command | None:
+        """Render a template to its target, and return the command to run, if any. Schedules a retry on failure."""
         target, used = rendering.target, set[Key]()
         functions = self._sources.functions(used, target.destination, target.sandbox)
         try:
@@ -264,11 +276,15 @@ class Renderer:
         return command
 
     def _not_refreshed(self, key: Key, error: Exception) -> float:
+        """Record a failure to refresh a secret, and return the backoff in seconds."""
         return self._failed(error, self._failures.setdefault(key, _Failures(self._patience)))
 
     def _failed(self, error: Exception, failures: _Failures, origin: str = "") -> float:
-        """Log an error. Returns how long to wait. Raises RenderFailed after too many, and at once if the secrets are
-        there, but the template fails, such as for a missing key or directory."""
+        """Log an error, and return the backoff in seconds.
+
+        With ``exit_on_retry_failure``, raises RenderFailed after too many attempts, or immediately if the template
+        itself fails, for example because of a missing key or directory.
+        """
         failures.count += 1
         final = isinstance(error, TemplateError) or failures.count >= self._patience.attempts
         if final and self._config.exit_on_retry_failure:
@@ -276,6 +292,6 @@ class Renderer:
         if isinstance(error, APIError) and error.status == 403:
             self._on_refused()
         pause = failures.backoff.next()
-        told: dict[str, Any] = {"template": origin} if origin else {}
-        _log.error("cannot render", extra=values(**told, error=cause(error), backoff=f"{pause:.2f}s"))
+        log_fields: dict[str, Any] = {"template": origin} if origin else {}
+        _log.error("cannot render", extra=values(**log_fields, error=cause(error), backoff=f"{pause:.2f}s"))
         return pause

@@ -1,4 +1,4 @@
-"""The process of an agent: its parts, each in its own thread, until the first of them or a signal ends it."""
+"""The agent process. Each component runs in its own thread, until one of them or a signal stops the agent."""
 
 from __future__ import annotations
 
@@ -34,18 +34,20 @@ _SETTLE_SECONDS = 2.0, 3.0
 _SIGNAL_SECONDS = 1.0
 _MIN_BACKOFF, _MAX_BACKOFF = 0.25, 60.0  # for templates
 _RELOAD = -1
-"""In the queue of exit codes: read the files again."""
+"""A sentinel in the exit code queue that requests a configuration reload."""
 
 
 class Part(Protocol):
+    """A component of the agent that runs in its own thread."""
+
     def run(self) -> None:
-        """Work until ``stop``."""
+        """Run until ``stop`` is called."""
 
     def stop(self) -> None: ...
 
 
 def client_of(vault: VaultConfig, namespace: str) -> Client:
-    """The client for the server. Raises ConfigError."""
+    """Create the client for the server. Raises ConfigError if the address or TLS settings are invalid."""
     tls = TLS(
         ca_cert=vault.ca_cert,
         ca_cert_pem=vault.ca_cert_pem,
@@ -66,9 +68,11 @@ def client_of(vault: VaultConfig, namespace: str) -> Client:
 
 
 def run(config: AgentConfig, namespace: str, name: str, reload: Callable[[], AgentConfig]) -> int:
-    """Run until a signal comes or the work is done. Returns the exit code. ``name`` is that of the command. ``reload``
-    reads the configuration again."""
-    if not config.exec:  # the program would inherit them
+    """Run the agent until it receives a signal or finishes, and return the exit code.
+
+    ``name`` is the name of the command, and ``reload`` loads the configuration again.
+    """
+    if not config.exec:  # the child process would inherit the limits
         set_limits()
     try:
         start_logging(config.process)
@@ -82,7 +86,7 @@ def run(config: AgentConfig, namespace: str, name: str, reload: Callable[[], Age
 
 
 class Agent:
-    """``client``: instead of one that the configuration describes."""
+    """Builds and runs the configured components. ``client`` overrides the client that the configuration describes."""
 
     def __init__(self, config: AgentConfig, namespace: str, name: str = "agent", client: Client | None = None) -> None:
         self.config = config
@@ -93,9 +97,9 @@ class Agent:
         self.unfinished: set[str] = set()
         self.proxy: Proxy | None = None
         auth = config.auto_auth
-        its_own = auth.method.namespace if auth else ""
-        auth_client = client or client_of(config.vault, namespace or its_own or config.vault.namespace)
-        client = client or client_of(config.vault, namespace or config.vault.namespace or its_own)
+        auth_namespace = auth.method.namespace if auth else ""
+        auth_client = client or client_of(config.vault, namespace or auth_namespace or config.vault.namespace)
+        client = client or client_of(config.vault, namespace or config.vault.namespace or auth_namespace)
         saved = Saved()
         if config.persist:
             saved = self.parts["cache"] = SavedFile(config.persist)
@@ -122,8 +126,10 @@ class Agent:
         if config.listeners:
             from .proxy import Proxy  # loads most of the server's HTTP code
 
-            doubt = login.doubt if auth else lambda: None
-            self.proxy = self.parts["proxy"] = Proxy(config, client, name, lambda: self.ended.put(0), doubt, saved)
+            check_token = login.doubt if auth else lambda: None
+            self.proxy = self.parts["proxy"] = Proxy(
+                config, client, name, lambda: self.ended.put(0), check_token, saved
+            )
             if auth:
                 self.proxy.count("auth", lambda: {"success": login.successes, "failure": login.failures})
 
@@ -131,15 +137,16 @@ class Agent:
         return Supervisor(config, self.ended.put)
 
     def targets(self) -> Sequence[Target]:
-        """Where secrets go."""
+        """Return the render targets: files, or environment variables of the child process."""
         if self.config.templates:
-            return [File(each) for each in self.config.templates]
-        return [Variable(each, self.supervisor) for each in self.config.env_templates if self.supervisor]
+            return [File(template) for template in self.config.templates]
+        return [Variable(template, self.supervisor) for template in self.config.env_templates if self.supervisor]
 
     def run(self, reload: Callable[[], AgentConfig]) -> int:
+        """Start all components, handle reloads, and stop them again. Returns the exit code."""
         for number, code in ((signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGHUP, _RELOAD)):
             signal.signal(number, lambda *_, code=code: self.ended.put(code))
-        threads = [Thread(target=self.work, args=each, name=each[0], daemon=True) for each in self.parts.items()]
+        threads = [Thread(target=self.work, args=item, name=item[0], daemon=True) for item in self.parts.items()]
         for thread in threads:
             thread.start()
         _log.info("started")
@@ -147,28 +154,31 @@ class Agent:
         while (code := self.wait()) == _RELOAD:
             self.reload(reload)
         notify("STOPPING=1")
-        for part in self.parts.values():
-            part.stop()
-        deadline = time.monotonic() + _STOP_SECONDS  # for all of them: each may wait for a server that hangs
+        for component in self.parts.values():
+            component.stop()
+        deadline = time.monotonic() + _STOP_SECONDS  # shared, because each may be blocked on the server
         for thread in threads:
             thread.join(max(0.0, deadline - time.monotonic()))
         _log.info("stopped")
         return code
 
     def wait(self) -> int:
-        """The next exit code. In the first seconds, release the memory that was only needed for the start."""
+        """Wait for the next exit code or reload request. In the first seconds, release memory only needed for
+        startup.
+        """
         settling = iter(_SETTLE_SECONDS)
         while True:
             seconds = next(settling, None)
-            # Another thread may receive a signal, and then does not wake this one.
+            # Poll, because a signal that is delivered to another thread does not wake this one.
             with contextlib.suppress(Empty):
                 return self.ended.get(timeout=seconds or _SIGNAL_SECONDS)
             if seconds:
                 memory.settle(self)
 
-    def work(self, name: str, part: Part) -> None:
+    def work(self, name: str, component: Part) -> None:
+        """Run a component in the current thread, and make the agent exit with code 1 if it fails."""
         try:
-            part.run()
+            component.run()
         except (LoginFailed, RenderFailed) as error:
             _log.error("%s has failed: %s", name, error)
             self.ended.put(1)
@@ -177,25 +187,24 @@ class Agent:
             self.ended.put(1)
 
     def on_token(self, token: str) -> None:
-        """Give a new token to the parts that need one."""
-        for part in (self.renderer, self.proxy):
-            if part is not None:
-                part.use(token)
+        """Pass a new token to the components that need one."""
+        for component in (self.renderer, self.proxy):
+            if component is not None:
+                component.use(token)
 
     def on_rendered(self) -> None:
         if self.supervisor is not None and not self.config.exit_after_auth:  # as in Vault
             self.supervisor.update()
         self.on_done("templates")
 
-    def on_done(self, part: str) -> None:
-        """With ``exit_after_auth``, end when every part has done its work once."""
-        self.unfinished.discard(part)
+    def on_done(self, task: str) -> None:
+        """Mark a task as done. With ``exit_after_auth``, exit once the sinks and templates have all been written."""
+        self.unfinished.discard(task)
         if self.config.exit_after_auth and not self.unfinished:
             self.ended.put(0)
 
     def reload(self, reload: Callable[[], AgentConfig]) -> None:
-        """Apply what can change in a running agent: the log level, the texts of templates, and the certificates of
-        listeners. Log files are opened again."""
+        """Reload the log level, the template sources and the listener certificates, and reopen the log files."""
         logs.reopen()
         try:
             level = reload().process.log_level
@@ -203,7 +212,7 @@ class Agent:
             _log.error("the configuration is not reloaded: %s", error)
             return
         logs.set_level(level or "info")
-        for part in (self.renderer, self.proxy):
-            if part is not None:
-                part.reload()
+        for component in (self.renderer, self.proxy):
+            if component is not None:
+                component.reload()
         _log.info("reloaded")

@@ -1,8 +1,7 @@
-"""What outlives the agent: its token, and the secrets with a lease that it has.
+"""The persistent cache, which keeps the auto-auth token and leased secrets across agent restarts.
 
-They are in one file, which is encrypted with AES-256-GCM. The key is derived from the pod's service account token and a
-random salt. So only agents with the same token can read the file, and when Kubernetes replaces the token, the file is
-written again.
+They are stored in one file, encrypted with AES-256-GCM under a key derived from the pod's service account token and a
+random salt. Only agents with the same token can read it, so it is rewritten when Kubernetes rotates the token.
 """
 
 from __future__ import annotations
@@ -28,38 +27,40 @@ _log = logging.getLogger("caveau.agent.cache")
 
 _FILE = "vault-agent-cache.db"  # as in Vault
 _FORMAT = b"caveau agent cache 1\n"
-_SALT, _NONCE = 16, 12  # bytes
-_PAUSE = 0.2  # seconds between writes
+_SALT, _NONCE = 16, 12
+_PAUSE = 0.2
 _LOOK_SECONDS = 30.0
-"""How often to look for a new service account token. The old one is valid for some more minutes."""
+"""How often to check for a new service account token. The old one stays valid for a few more minutes."""
 
 
 class Saved:
-    """The base class saves nothing. ``restored`` is what was saved before the agent started, by name."""
+    """The persistence interface. This base class stores nothing. ``restored`` has the previous run's values by name."""
 
     def __init__(self) -> None:
         self.restored: dict[str, Any] = {}
 
     def put(self, name: str, value: Mapping[str, Any]) -> None:
-        """Save a value, which replaces that with the same name."""
+        """Save a value, replacing any with the same name."""
 
     def remove(self, name: str) -> None:
-        """Forget a value."""
+        """Delete a saved value."""
 
     def named(self, prefix: str) -> Iterator[tuple[str, Any]]:
-        """The restored values whose names begin with ``prefix``, and the rest of these names."""
-        return ((name.removeprefix(prefix), each) for name, each in self.restored.items() if name.startswith(prefix))
+        """Return the restored values whose names start with ``prefix``, each with the rest of its name."""
+        return ((name.removeprefix(prefix), value) for name, value in self.restored.items() if name.startswith(prefix))
 
     def forget(self, prefix: str) -> None:
-        """Forget the restored values whose names begin with ``prefix``."""
-        for name in [each for each in self.restored if each.startswith(prefix)]:
+        """Discard the restored values whose names start with ``prefix``."""
+        for name in [key for key in self.restored if key.startswith(prefix)]:
             del self.restored[name]
             self.remove(name)
 
 
 class SavedFile(Saved):
-    """May be used from several threads; ``run`` writes the file. Raises ConfigError if the file cannot be written, and
-    if it cannot be restored despite ``exit_on_err``."""
+    """A thread-safe cache in an encrypted file, which ``run`` writes.
+
+    Raises ConfigError if the file cannot be written, or if it cannot be restored and ``exit_on_err`` is set.
+    """
 
     def __init__(self, config: PersistConfig) -> None:
         super().__init__()
@@ -79,7 +80,7 @@ class SavedFile(Saved):
             raise ConfigError(f"persist: {self._path} cannot be written: {error.strerror}") from None
 
     def _account_token(self) -> str:
-        """Raises ConfigError."""
+        """Read the service account token. Raises ConfigError if it is missing or unreadable."""
         file = self._config.service_account_token_file
         try:
             if token := content(file):
@@ -114,7 +115,7 @@ class SavedFile(Saved):
             self._changed.set()
 
     def run(self) -> None:
-        """Write what has changed until ``stop``, so that the next agent of this pod can read it."""
+        """Write changes to the file until ``stop`` is called, so that the next agent in this pod can restore them."""
         while True:
             changed = self._changed.wait(_LOOK_SECONDS)
             self._changed.clear()
@@ -140,26 +141,26 @@ class SavedFile(Saved):
         write_private(self._path, _encrypted(text.encode(), self._account))
 
 
-def _encrypted(text: bytes, account: str) -> bytes:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # takes long to import
+def _encrypted(text: bytes, account_token: str) -> bytes:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
 
     salt, nonce = os.urandom(_SALT), os.urandom(_NONCE)
-    return _FORMAT + salt + nonce + AESGCM(_key(account, salt)).encrypt(nonce, text, _FORMAT)
+    return _FORMAT + salt + nonce + AESGCM(_key(account_token, salt)).encrypt(nonce, text, _FORMAT)
 
 
-def _decrypted(found: bytes, account: str) -> bytes:
-    """Raises ValueError and InvalidTag."""
+def _decrypted(blob: bytes, account_token: str) -> bytes:
+    """Decrypt a cache file. Raises ValueError if the format is unknown, and InvalidTag if authentication fails."""
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-    if not found.startswith(_FORMAT):
+    if not blob.startswith(_FORMAT):
         raise ValueError("it has another format")
-    sealed = found.removeprefix(_FORMAT)
+    sealed = blob.removeprefix(_FORMAT)
     salt, nonce, text = sealed[:_SALT], sealed[_SALT : _SALT + _NONCE], sealed[_SALT + _NONCE :]
-    return AESGCM(_key(account, salt)).decrypt(nonce, text, _FORMAT)
+    return AESGCM(_key(account_token, salt)).decrypt(nonce, text, _FORMAT)
 
 
-def _key(account: str, salt: bytes) -> bytes:
+def _key(account_token: str, salt: bytes) -> bytes:
     from cryptography.hazmat.primitives.hashes import SHA256
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-    return HKDF(SHA256(), 32, salt=salt, info=_FORMAT).derive(account.encode())
+    return HKDF(SHA256(), 32, salt=salt, info=_FORMAT).derive(account_token.encode())

@@ -1,4 +1,4 @@
-"""Files that get every new token, if configured as a wrapping token or encrypted for one reader."""
+"""File sinks, which receive every new token, optionally response-wrapped or encrypted for one reader."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ..framework.files import write_private
 from ..server.config import ConfigError
 from .config import SinkConfig
 
-_KEY_SIZE = 32  # bytes
+_KEY_SIZE = 32
 
 
 class SinkError(Exception):
@@ -21,7 +21,7 @@ class SinkError(Exception):
 
 
 def wrapping(client: Client, seconds: float) -> Client:
-    """A client that asks for answers in a wrapping token with this lifetime."""
+    """Return a client that requests response wrapping with a TTL of ``seconds``."""
     ttl = durations.text(round(seconds * durations.SECOND))
     return client.with_(headers={**client.settings.headers, "X-Vault-Wrap-TTL": ttl})
 
@@ -35,10 +35,12 @@ class Sink:
             raise ConfigError(f'sink "file": files cannot be created in {self.path.parent.absolute()}')
 
     def write(self, client: Client, token: str) -> None:
-        """Write the token. Raises SinkError, OSError and ClientError."""
+        """Write the token to the file, wrapped and encrypted as configured. Raises SinkError, OSError or
+        ClientError.
+        """
         if self.config.wrap_ttl:
-            answer = wrapping(client.with_(token=token), self.config.wrap_ttl)
-            wrapped = (answer.write("sys/wrapping/wrap", {"token": token}) or {}).get("wrap_info")
+            wrapping_client = wrapping(client.with_(token=token), self.config.wrap_ttl)
+            wrapped = (wrapping_client.write("sys/wrapping/wrap", {"token": token}) or {}).get("wrap_info")
             if not wrapped:
                 raise SinkError("the server did not wrap the token")
             token = json.dumps(wrapped, separators=(",", ":")) + "\n"  # scripts search for "token":"
@@ -47,8 +49,8 @@ class Sink:
         write_private(self.path, token.encode(), self.config.mode, self.config.owner, self.config.group)
 
     def _encrypted(self, token: str) -> str:
-        """The token, encrypted with AES-256-GCM for the owner of the key in ``dh_path``."""
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # takes long to import
+        """Encrypt the token with AES-256-GCM for the owner of the key in ``dh_path``, and return the JSON envelope."""
+        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
 
         if self._keys is None:
             self._keys = self._agreed()
@@ -62,21 +64,23 @@ class Sink:
         return json.dumps(encoded, separators=(",", ":")) + "\n"
 
     def _agreed(self) -> tuple[bytes, bytes]:
-        """The key that we share with the reader (RFC 7748), and our public key. The reader's key is read only once, so
-        that nobody can replace it later."""
+        """Perform the X25519 key exchange (RFC 7748), and return the shared key and our public key.
+
+        The reader's key is read only once, so that it cannot be replaced later.
+        """
         from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
         from cryptography.hazmat.primitives.hashes import SHA256
         from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
         try:
-            found = json.loads(Path(self.config.dh_path).read_bytes())
-            theirs = b64decode(found["curve25519_public_key"], validate=True)
-            own = X25519PrivateKey.generate()
-            ours = own.public_key().public_bytes_raw()
-            shared = own.exchange(X25519PublicKey.from_public_bytes(theirs))
+            key_file = json.loads(Path(self.config.dh_path).read_bytes())
+            peer_public = b64decode(key_file["curve25519_public_key"], validate=True)
+            private_key = X25519PrivateKey.generate()
+            local_public = private_key.public_key().public_bytes_raw()
+            shared = private_key.exchange(X25519PublicKey.from_public_bytes(peer_public))
         except (ValueError, KeyError, TypeError):
             raise SinkError(f"{self.config.dh_path} has no public key for Curve25519 in it") from None
         if self.config.derive_key:
-            first, second = sorted((ours, theirs))
+            first, second = sorted((local_public, peer_public))
             shared = HKDF(SHA256(), _KEY_SIZE, salt=first, info=second).derive(shared)
-        return shared, ours
+        return shared, local_public

@@ -1,4 +1,4 @@
-"""What templates read: secrets and files. Each is read once for all templates, and kept up to date."""
+"""The data sources of templates: secrets and files. Each is read once for all templates, and kept up to date."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from .template import FUNCTIONS, Scratch, Struct, TemplateError, from_json
 _log = logging.getLogger("caveau.agent.template")
 
 _SAVED = "secret/"
-_FILE_SECONDS = 2.0  # between looks at a file
+_FILE_SECONDS = 2.0
 
 
 class Missing(Exception):
@@ -36,7 +36,9 @@ class Missing(Exception):
 
 
 class Key(NamedTuple):
-    """What is read: ``kind`` is the name of the template's function. ``given`` are the parameters of a write."""
+    """Identifies a source. ``kind`` is the name of the template function, and ``params`` are the parameters of a
+    write.
+    """
 
     kind: str
     path: str
@@ -44,7 +46,7 @@ class Key(NamedTuple):
 
     @property
     def saved_name(self) -> str:
-        """Does not show the parameters, which may be secret."""
+        """The name under which the secret is persisted. It is a hash, because the parameters may be secret."""
         return f"{_SAVED}{hashlib.sha256(json.dumps(self).encode()).hexdigest()}"
 
 
@@ -58,8 +60,11 @@ class _Entry:
 
 
 class Sources:
-    """Use it from one thread. ``clock`` measures durations. Secrets with a lease are ``saved`` for the next agent.
-    Certificates are in the rendered files, the ``destinations``."""
+    """A cache of the secrets and files that templates read. It is not thread-safe.
+
+    Leased secrets are persisted in ``saved`` for the next agent run. Certificates are recovered from the rendered
+    files, which are listed in ``destinations``.
+    """
 
     def __init__(
         self,
@@ -76,7 +81,7 @@ class Sources:
         self._mounts: dict[str, bool] = {}  # whether they are KV version 2
 
     def use(self, token: str) -> None:
-        """Read everything again with a new token, because leases end with the token that created them."""
+        """Switch to a new token and clear the cache, because leases are revoked with the token that created them."""
         self._client = self._client.with_(token=token)
         self._entries.clear()
 
@@ -88,14 +93,15 @@ class Sources:
 
     @property
     def due(self) -> float:
-        """When ``refresh`` has something to do."""
+        """The time at which the next entry must be renewed or read again."""
         return min((entry.plan.due for entry in self._entries.values()), default=float("inf"))
 
     def refresh(self, on_error: Callable[[Key, Exception], float]) -> Iterator[tuple[Key, bool]]:
-        """Renew or read again what is due. Yields what this was possible for, and whether its value has changed.
+        """Renew or reread the entries that are due. Yields the key of each that succeeded, and whether its value
+        changed.
 
-        ``on_error`` gets the errors of others, and returns how many seconds to wait until the next attempt. Only if the
-        server cannot be reached, the rest waits too.
+        ``on_error`` is called for each failure, and returns the seconds until the next attempt. The other entries are
+        delayed too only if the server is unreachable.
         """
         now = self._clock()
         for key, entry in list(self._entries.items()):
@@ -107,8 +113,8 @@ class Sources:
             except (ClientError, Missing, OSError, TemplateError) as error:
                 until = self._clock() + on_error(key, error)
                 unreachable = isinstance(error, ClientError) and not isinstance(error, APIError)
-                for each in self._entries.values() if unreachable else (entry,):
-                    each.plan = each.plan._replace(due=max(each.plan.due, until))
+                for delayed in self._entries.values() if unreachable else (entry,):
+                    delayed.plan = delayed.plan._replace(due=max(delayed.plan.due, until))
                 if unreachable:
                     return
                 continue
@@ -116,9 +122,9 @@ class Sources:
             yield key, fresh.value != entry.value
 
     def get(self, key: Key, destination: str = "") -> Any:
-        """The value for a template with this destination. It is read if it is not known.
+        """Return the value for a template that renders to ``destination``, reading it if it is not cached.
 
-        Raises ClientError, OSError, Missing and TemplateError.
+        Raises ClientError, OSError, Missing or TemplateError if it cannot be read.
         """
         if key not in self._entries:
             restored = self._kept(key, destination) if key.kind == "pkiCert" else self._restored(key)
@@ -126,21 +132,21 @@ class Sources:
         return self._entries[key].value
 
     def functions(self, used: set[Key], destination: str = "", sandbox: str = "") -> Mapping[str, Callable[..., Any]]:
-        """The functions for a template. ``used`` gets everything that it reads."""
+        """Return the functions available to a template. The key of every source that they read is added to ``used``."""
 
-        def get(kind: str, path: str, given: tuple[str, ...] = ()) -> Any:
-            key = Key(kind, path.strip().strip("/") if kind != "file" else path, tuple(_pairs(given)))
+        def get(kind: str, path: str, args: tuple[str, ...] = ()) -> Any:
+            key = Key(kind, path.strip().strip("/") if kind != "file" else path, tuple(_pairs(args)))
             used.add(key)
             return self.get(key, destination)
 
-        def secret(path: str, *given: str) -> Any:
-            return get("secret", path, given)
+        def secret(path: str, *args: str) -> Any:
+            return get("secret", path, args)
 
         def secrets(path: str) -> Any:
             return get("secrets", path)
 
-        def certificate(path: str, *given: str) -> Any:
-            return get("pkiCert", path, given)
+        def certificate(path: str, *args: str) -> Any:
+            return get("pkiCert", path, args)
 
         def file(path: str) -> Any:
             if sandbox and not Path(path).resolve().is_relative_to(Path(sandbox).resolve()):
@@ -148,7 +154,7 @@ class Sources:
             return get("file", path) if path else ""
 
         scratch = Scratch().as_struct()
-        own: dict[str, Callable[..., Any]] = {
+        source_functions: dict[str, Callable[..., Any]] = {
             "secret": secret,
             "secrets": secrets,
             "pkiCert": certificate,
@@ -156,37 +162,38 @@ class Sources:
             "scratch": lambda: scratch,
             "writeToFile": _write,
         }
-        return FUNCTIONS | own
+        return FUNCTIONS | source_functions
 
     def _restored(self, key: Key) -> _Entry | None:
-        """The secret that the last agent had, if the lease can still be renewed."""
-        found = self._saved.restored.get(key.saved_name)
-        if found is None:
+        """Restore a secret from the previous agent run, if its lease can still be renewed."""
+        record = self._saved.restored.get(key.saved_name)
+        if record is None:
             return None
-        entry = self._leased(found["secret"])
-        # Leases end with the token that created them.
-        renewed = found["token"] == self._client.settings.token and self._renewed(key, entry)
+        entry = self._leased(record["secret"])
+        # Leases are revoked with the token that created them.
+        renewed = record["token"] == self._client.settings.token and self._renewed(key, entry)
         del self._saved.restored[key.saved_name]
         return entry if renewed else None
 
     def _renewed(self, key: Key, entry: _Entry) -> bool:
-        """Renew the lease of a secret. If that is impossible, the secret has to be read again."""
+        """Renew a secret's lease or token. Returns False if it must be read again, and raises on transient errors."""
         try:
             if entry.token:
-                answer = self._client.with_(token=entry.token).write("auth/token/renew-self", {}) or {}
-                answer = answer.get("auth") or {}
+                response = self._client.with_(token=entry.token).write("auth/token/renew-self", {}) or {}
+                response = response.get("auth") or {}
             else:
-                answer = self._client.write("sys/leases/renew", {"lease_id": entry.lease}) or {}
+                response = self._client.write("sys/leases/renew", {"lease_id": entry.lease}) or {}
         except ClientError as error:
             if isinstance(error, APIError) and not is_temporary(error.status):
                 _log.info("a lease has ended", extra=values(path=key.path))
                 return False
             raise
-        ttl, renewable = float(answer.get("lease_duration") or 0), bool(answer.get("renewable"))
+        ttl, renewable = float(response.get("lease_duration") or 0), bool(response.get("renewable"))
         entry.plan = plan(self._clock(), ttl, entry.first_ttl, renewable, self._config.lease_renewal_threshold)
         return ttl > 0
 
     def _read(self, key: Key) -> _Entry:
+        """Fetch a source from the server or the disk, and return a new cache entry."""
         match key.kind:
             case "file":
                 return _Entry(_content(Path(key.path)), self._again(_FILE_SECONDS))
@@ -204,101 +211,110 @@ class Sources:
         return entry
 
     def _again(self, seconds: float) -> Plan:
+        """Return a plan to read a source again after about ``seconds``."""
         return Plan(self._clock() + spread(seconds), False, 0)
 
     def _found(self, path: str) -> dict[str, Any]:
+        """Read a secret. Raises Missing if it does not exist or has been deleted."""
         path, _, query = path.partition("?")
         secret = self._client.read(self.data_path(path), query=parse_qs(query)) or {}
         data = secret.get("data") or {}
         metadata = data.get("metadata")
         is_deleted = isinstance(metadata, dict) and metadata.get("deletion_time") and data.get("data") is None
         if is_deleted or not any(secret.get(part) is not None for part in ("data", "auth", "wrap_info")):
-            self._mounts.clear()  # an engine may have versions now, or may be another one
+            self._mounts.clear()  # the mount may have been upgraded or replaced
             raise Missing(f"no secret exists at {path}")
         return secret
 
     def _written(self, key: Key) -> dict[str, Any] | None:
-        path, given = self.data_path(key.path), dict(key.given)
+        """Write the key's parameters to its path, and return the response."""
+        path, params = self.data_path(key.path), dict(key.given)
         has_versions = any(is_kv and path.startswith(f"{mount}data/") for mount, is_kv in self._mounts.items())
-        return self._client.write(path, {"data": given} if has_versions else given)
+        return self._client.write(path, {"data": params} if has_versions else params)
 
     def _listed(self, path: str) -> list[Any]:
-        """The names at a path. As in Vault, it is no error if there are none."""
-        asked = self.data_path(path, "metadata")
-        if names := self._names(asked):
+        """List the keys at a path. As in Vault, an empty result is not an error."""
+        list_path = self.data_path(path, "metadata")
+        if names := self._names(list_path):
             return names
-        self._mounts.clear()  # as in _found
-        now = self.data_path(path, "metadata")
-        return [] if now == asked else self._names(now)
+        self._mounts.clear()  # as in _read_secret
+        new_path = self.data_path(path, "metadata")
+        return [] if new_path == list_path else self._names(new_path)
 
     def _names(self, path: str) -> list[Any]:
         return list(((self._client.list(path) or {}).get("data") or {}).get("keys") or [])
 
-    def data_path(self, path: str, part: str = "data") -> str:
-        """The path in the API. Templates may omit the ``data/`` of KV version 2."""
-        mount = next((known for known in self._mounts if f"{path}/".startswith(known)), None)
+    def data_path(self, path: str, segment: str = "data") -> str:
+        """Return the API path for ``path``, inserting ``segment`` on a KV version 2 mount if the template omitted
+        it.
+        """
+        mount = next((prefix for prefix in self._mounts if f"{path}/".startswith(prefix)), None)
         if mount is None:
             try:
-                found = self._client.answer("GET", f"sys/internal/ui/mounts/{path}")
+                mount_info = self._client.answer("GET", f"sys/internal/ui/mounts/{path}")
             except APIError as error:
                 if is_temporary(error.status):
                     raise
                 return path
-            mount = str(found.get("path") or "")
-            is_kv = found.get("type") in ("kv", "generic") and (found.get("options") or {}).get("version") == "2"
+            mount = str(mount_info.get("path") or "")
+            is_kv = (
+                mount_info.get("type") in ("kv", "generic") and (mount_info.get("options") or {}).get("version") == "2"
+            )
             if mount:
                 self._mounts[mount] = is_kv
         if not self._mounts.get(mount):
             return path
-        inner = f"{path}/".removeprefix(mount).rstrip("/")
-        is_complete = inner.startswith(("data/", "metadata/", "subkeys/")) or inner == part == "metadata"
-        return path if is_complete else f"{mount}{part}/{inner}".rstrip("/")
+        relative = f"{path}/".removeprefix(mount).rstrip("/")
+        is_complete = relative.startswith(("data/", "metadata/", "subkeys/")) or relative == segment == "metadata"
+        return path if is_complete else f"{mount}{segment}/{relative}".rstrip("/")
 
     def _leased(self, secret: dict[str, Any]) -> _Entry:
-        """An entry for a secret, with the time at which it must be renewed or read again."""
+        """Build a cache entry for a secret, with the time at which it must be renewed or read again."""
         data, auth = secret.get("data") or {}, secret.get("auth") or {}
         lease, now = str(secret.get("lease_id") or ""), self._clock()
         ttl = float(auth.get("lease_duration") or secret.get("lease_duration") or 0)
         renewable = bool(auth.get("renewable") if auth else secret.get("renewable"))
-        share = self._config.lease_renewal_threshold
+        threshold = self._config.lease_renewal_threshold
         if lease or auth:
-            when = plan(now, ttl, ttl, renewable, share) if ttl else self._again(1e9)
+            next_plan = plan(now, ttl, ttl, renewable, threshold) if ttl else self._again(1e9)
         elif "certificate" in data and isinstance(data.get("expiration"), int):
-            when = plan(now, max(data["expiration"] - time.time(), 1.0), 0, False, share)
+            next_plan = plan(now, max(data["expiration"] - time.time(), 1.0), 0, False, threshold)
         elif data.keys() & {"rotation_period", "rotation_schedule"} and isinstance(data.get("ttl"), int):
-            when = Plan(now + data["ttl"] + 1, False, 0)  # a password that changes at a certain time
+            next_plan = Plan(now + data["ttl"] + 1, False, 0)  # a static role's password, rotated on a schedule
         elif "secret_id" in data and isinstance(data.get("secret_id_ttl"), int) and data["secret_id_ttl"]:
-            when = plan(now, data["secret_id_ttl"], 0, False, share)
+            next_plan = plan(now, data["secret_id_ttl"], 0, False, threshold)
         else:
             interval = self._config.static_secret_render_interval
-            when = self._again(min(ttl, interval) if ttl else interval)
+            next_plan = self._again(min(ttl, interval) if ttl else interval)
         token = str(auth.get("client_token") or "")
-        return _Entry(_struct(secret), when, lease, token, ttl)
+        return _Entry(_struct(secret), next_plan, lease, token, ttl)
 
     def _kept(self, key: Key, destination: str) -> _Entry | None:
-        """The certificate in the rendered file, unless it expires soon."""
+        """Recover the certificate from the rendered files, unless it expires soon."""
         texts = {}
         for path in {destination, *self._destinations}:
             with contextlib.suppress(OSError):
                 texts[path] = Path(path).read_text(errors="replace")
-        found = kept(texts.pop(destination, ""), texts.values(), dict(key.given))
-        return self._certificate(found) if found and found.lasts(time.time()) else None
+        certificate = kept(texts.pop(destination, ""), texts.values(), dict(key.given))
+        return self._certificate(certificate) if certificate and certificate.lasts(time.time()) else None
 
     def _issued(self, key: Key) -> _Entry:
-        found = issued((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
-        if found is None:
+        """Request a new certificate. Raises Missing if the response has none."""
+        certificate = issued((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
+        if certificate is None:
             raise Missing(f"{key.path} has issued no certificate")
-        return self._certificate(found)
+        return self._certificate(certificate)
 
-    def _certificate(self, found: Issued) -> _Entry:
-        ca = found.chain[0] if found.chain else ""
-        parts = {"Cert": found.cert, "Key": found.key, "CA": ca, "CAChain": list(found.chain)}
+    def _certificate(self, certificate: Issued) -> _Entry:
+        """Build a cache entry that exposes a certificate to templates."""
+        ca = certificate.chain[0] if certificate.chain else ""
+        parts = {"Cert": certificate.cert, "Key": certificate.key, "CA": ca, "CAChain": list(certificate.chain)}
         value = Struct("certificate", {**parts, "Data": Struct("certificate", parts)})
-        return _Entry(value, plan(self._clock(), max(found.ends - time.time(), 1.0), 0, False))
+        return _Entry(value, plan(self._clock(), max(certificate.ends - time.time(), 1.0), 0, False))
 
 
 def _content(path: Path) -> str:
-    """The content of a file, which may be binary, such as a key store."""
+    """Read a file, which may be binary, such as a key store."""
     raw = path.read_bytes()
     try:
         return decoded(raw)
@@ -306,35 +322,36 @@ def _content(path: Path) -> str:
         return raw.decode(errors="surrogateescape")
 
 
-def _write(path: str, user: str, group: str, perms: str, *more: str) -> str:
-    """Write a further file. ``more``: optionally "append" and "newline" in one text, and the content."""
-    *options, content = more or ("",)
-    flags = {flag.strip() for each in options for flag in each.split(",") if flag.strip()}
+def _write(path: str, user: str, group: str, perms: str, *args: str) -> str:
+    """Implement ``writeToFile``. ``args`` are an optional string of flags ("append", "newline"), then the content."""
+    *options, content = args or ("",)
+    flags = {flag.strip() for option in options for flag in option.split(",") if flag.strip()}
     if len(options) > 1 or flags - {"append", "newline"}:
         raise TemplateError('writeToFile: the option must be "append", "newline" or "append,newline"')
     try:
-        written = content + ("\n" if "newline" in flags else "")
+        text = content + ("\n" if "newline" in flags else "")
         if "append" in flags and Path(path).exists():
-            written = Path(path).read_bytes().decode(errors="surrogateescape") + written
+            text = Path(path).read_bytes().decode(errors="surrogateescape") + text
         config = FileTemplateConfig(
             origin="writeToFile", destination=path, user=user, group=group, perms=MODE.parse(perms)
         )
-        Destination(config).write(written.encode(errors="surrogateescape"))
+        Destination(config).write(text.encode(errors="surrogateescape"))
     except (ValueError, ConfigError) as error:
         raise TemplateError(f"writeToFile: {error}") from None
     return ""
 
 
-def _pairs(given: tuple[str, ...]) -> Iterator[tuple[str, str]]:
-    for each in filter(None, given):
-        name, found, value = each.partition("=")
-        if not found:
+def _pairs(args: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+    """Parse ``name=value`` arguments. Raises TemplateError if one has no equals sign."""
+    for arg in filter(None, args):
+        name, separator, value = arg.partition("=")
+        if not separator:
             raise TemplateError("parameters are written as name=value")
         yield name.strip(), value.strip()
 
 
 def _struct(secret: dict[str, Any]) -> Struct:
-    """A secret with the field names of templates."""
+    """Convert a secret to a struct with the field names that templates use."""
     auth, wrap = secret.get("auth"), secret.get("wrap_info")
     return Struct("secret", {
         "RequestID": secret.get("request_id") or "", "LeaseID": secret.get("lease_id") or "",

@@ -1,4 +1,4 @@
-"""Runs a program with secrets in its environment, and restarts it when they change."""
+"""Runs a child process with secrets in its environment, and restarts it when they change."""
 
 from __future__ import annotations
 
@@ -17,13 +17,15 @@ from .files import cause
 _log = logging.getLogger("caveau.agent.exec")
 
 _STOP_SECONDS = 30.0
-"""As in Vault: after this time, the program is killed."""
+"""As in Vault, the child process is killed if it has not exited after this time."""
 
 
 class Supervisor:
-    """``on_exit`` gets the exit code if the program ends by itself. ``present`` returns the environment variables that
-    the program gets for the secrets. With ``change_signal``, it gets this signal if they change, and is not
-    restarted."""
+    """Supervises the child process.
+
+    ``on_exit`` receives its exit code if it exits on its own. ``to_environment`` converts the secrets to environment
+    variables. If restarts are disabled, it is sent ``change_signal`` when the secrets change.
+    """
 
     def __init__(
         self,
@@ -41,18 +43,18 @@ class Supervisor:
         self._stopped = Event()
 
     def update(self) -> None:
-        """Run the program with the current variables, if they have changed."""
+        """Start or restart the child process if the variables have changed."""
         if self.variables != self._used:
             self._used = dict(self.variables)
             self._updates.put(self._used)
 
     def stop(self) -> None:
-        """End the program, and wait for that."""
+        """Stop the child process, and wait for it to exit."""
         self._updates.put(None)
         self._stopped.wait(_STOP_SECONDS + 1)
 
     def run(self) -> None:
-        """Start and restart the program until ``stop``."""
+        """Start and restart the child process until ``stop`` is called."""
         try:
             while (variables := self._updates.get()) is not None:
                 if self._program is not None and self._config.restart_on_secret_changes == "never":
@@ -62,7 +64,7 @@ class Supervisor:
                         self.signal(self._change_signal)
                     continue
                 self._end()
-                # Ending may take long. Meanwhile, there may be newer secrets, or the agent may have to end.
+                # Stopping can be slow. Meanwhile, newer secrets or a shutdown request may have arrived.
                 if self._updates.empty() and not self._start(variables):
                     self._on_exit(1)
             self._end()
@@ -70,10 +72,11 @@ class Supervisor:
             self._stopped.set()
 
     def _start(self, variables: dict[str, str]) -> bool:
+        """Start the child process, and return whether that succeeded."""
         command = self._config.command
         try:
             environment = os.environ | self._present(variables)
-            # A shell does not pass signals on, so it gets a process group of its own.
+            # A shell does not forward signals, so it gets its own process group.
             self._program = subprocess.Popen(command, env=environment, process_group=0 if self._shell else None)  # noqa: S603
         except (OSError, ValueError) as error:
             _log.error("the program cannot be started", extra=values(program=command[0], error=cause(error)))
@@ -83,7 +86,7 @@ class Supervisor:
         return True
 
     def signal(self, number: int) -> None:
-        """Pass a signal on to the program, if it runs."""
+        """Forward a signal to the child process, if it is running."""
         if self._program is not None:
             self._signal(self._program, number)
 
@@ -91,32 +94,33 @@ class Supervisor:
     def _shell(self) -> bool:
         return self._config.command[:2] == ("/bin/sh", "-c")
 
-    def _watch(self, program: subprocess.Popen[bytes]) -> None:
-        code = program.wait()
-        if program is self._program:  # nobody has told it to end
+    def _watch(self, process: subprocess.Popen[bytes]) -> None:
+        """Wait for a process, and report its exit code unless the supervisor stopped it."""
+        code = process.wait()
+        if process is self._program:  # it exited on its own
             _log.info("the program has ended", extra=values(code=code))
             self._on_exit(code if code >= 0 else 128 - code)
 
     def _end(self) -> None:
-        """End the program if it runs."""
-        program, self._program = self._program, None
-        if program is None or program.poll() is not None:
+        """Stop the child process if it is running, and kill it after a timeout."""
+        process, self._program = self._program, None
+        if process is None or process.poll() is not None:
             return
-        _log.info("stopping the program", extra=values(pid=program.pid))
-        self._signal(program, self._config.restart_stop_signal)
+        _log.info("stopping the program", extra=values(pid=process.pid))
+        self._signal(process, self._config.restart_stop_signal)
         try:
-            program.wait(_STOP_SECONDS)
+            process.wait(_STOP_SECONDS)
         except subprocess.TimeoutExpired:
-            _log.warning("the program did not end in time, and is killed", extra=values(pid=program.pid))
-            self._signal(program, 9)
-            program.wait()
+            _log.warning("the program did not end in time, and is killed", extra=values(pid=process.pid))
+            self._signal(process, 9)
+            process.wait()
 
-    def _signal(self, program: subprocess.Popen[bytes], number: int) -> None:
+    def _signal(self, process: subprocess.Popen[bytes], number: int) -> None:
         with contextlib.suppress(ProcessLookupError):
             if self._shell:
-                os.killpg(program.pid, number)
+                os.killpg(process.pid, number)
             else:
-                program.send_signal(number)
+                process.send_signal(number)
 
 
 class Variable:

@@ -1,7 +1,7 @@
-"""Everything needed to write an engine or auth method. This package imports nothing else of Caveau.
+"""Everything needed to write a secrets engine or auth method. This package imports no other part of Caveau.
 
 An engine is a class of routes (``Engine``, ``read``, ``update``, ...) with typed parameters (``Params``, ``Field``). It
-uses storage through a ``View``.
+accesses storage through a ``View``.
 """
 
 from .engine import Context, Engine, System

@@ -1,7 +1,7 @@
-"""What an engine needs to take over the data of a mount from a server of Vault or OpenBao.
+"""Interfaces and helpers for migrating a mount's data from a Vault or OpenBao server.
 
-``Engine.adopt`` gets the old mount, already decrypted, and a place for the new data. It runs before the server answers
-requests, so nothing else changes at the same time.
+``Engine.adopt`` receives the old mount, already decrypted, and the new one. It runs before the server accepts requests,
+so there are no concurrent changes.
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ from .storage import View
 T = TypeVar("T")
 
 _RESTRICTING = ("allowed", "bound", "denied", "excluded", "permitted", "required")
-"""How words begin in the names of settings that restrict what an object allows."""
+"""Word prefixes that mark a setting as one that restricts what an object allows."""
 
 
 @dataclass(slots=True)
 class OldMount:
     """A mount of the old server. Keys are relative to its data, and folders end in a slash."""
 
-    table: str  # mounts or auth
-    entry: Mapping[str, Any]  # that of the mount in this table
-    is_vault: bool  # whether Vault has written the data, and not OpenBao: some numbers differ
+    table: str  # "mounts" or "auth"
+    entry: Mapping[str, Any]  # the mount's entry in that table
+    is_vault: bool  # Vault rather than OpenBao wrote the data; some numeric constants differ
 
     @property
     def type(self) -> str:
-        """Such as ``kv``."""
+        """The engine type, such as ``kv``, with plugin names and legacy aliases resolved."""
         kind = str(self.entry["type"])
         if kind == "plugin":
             kind = str((self.entry.get("config") or {}).get("plugin_name") or kind)
@@ -42,7 +42,7 @@ class OldMount:
 
     @property
     def path(self) -> str:
-        """It ends in a slash. That of an auth method is without ``auth/``."""
+        """The mount path, with a trailing slash and without an ``auth/`` prefix."""
         return str(self.entry["path"])
 
     @property
@@ -51,7 +51,7 @@ class OldMount:
 
     @property
     def aware_uuid(self) -> str:
-        """A second id, which version 2 of kv uses in its keys."""
+        """The backend-aware UUID, which KV version 2 uses in its storage keys."""
         return str(self.entry.get("backend_aware_uuid") or "")
 
     @property
@@ -67,87 +67,95 @@ class OldMount:
 
     @abstractmethod
     def json(self, key: str) -> Any:
-        """An entry that is JSON, with integers of any size; None if there is none."""
+        """Decode a JSON entry, with integers of any size. Returns None if it does not exist."""
 
     @abstractmethod
     def names(self, folder: str = "") -> list[str]:
-        """The children of a folder: keys by their names, and folders with a slash at the end."""
+        """List the direct children of a folder. The names of subfolders end in a slash."""
 
     @abstractmethod
     def keys(self, folder: str = "") -> Iterator[str]:
-        """All keys below a folder, at any depth, in their order."""
+        """Yield all keys below a folder, recursively and in order."""
 
 
 class NewMount(Protocol):
-    """The same mount of this server, with the same path, accessor and uuid."""
+    """The corresponding mount on this server, with the same path, accessor and UUID."""
 
     async def put(self, key: str, value: bytes) -> None:
-        """Store an entry. Use this for many entries: they are written in groups, without looking for conflicts."""
+        """Store an entry. Prefer this for bulk data, because writes are batched and not checked for conflicts."""
 
     async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
-        """Run ``work`` with a view of the mount's data, which it reads and writes as a request does."""
+        """Run ``work`` in a transaction on the mount's storage, as a request would."""
 
-    def leave(self, what: str, why: str) -> None:
-        """Tell the operator that something is not taken over, or not entirely. ``what``: its path in the API."""
+    def leave(self, path: str, reason: str) -> None:
+        """Report to the operator that the object at the API path ``path`` was not migrated, or only partly."""
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
-        """Tell the operator how many objects of a ``kind`` the old server has, such as ``users``. Here, each is an
-        entry in one of these folders. The takeover fails if more are missing than ``leave`` was called for."""
+        """Report that the old server has ``read`` objects of a ``kind``, such as ``users``.
+
+        Each must now be an entry in one of ``folders``. The migration fails if more are missing than were reported as
+        skipped.
+        """
 
 
 class NotAdopted(Exception):
-    """The engine cannot take over data. It is kept as it is, for a later version."""
+    """The engine cannot migrate its data. The data is kept unchanged for a later version."""
 
 
 def adoption_of(engine: type) -> Callable[[Any, OldMount, NewMount], Awaitable[None]]:
-    """The function ``adopt`` for engines of this class. It is in ``x/adoption.py`` if the class is in the folder ``x``,
-    or in ``x_adoption.py`` if the class is in ``x.py``. Otherwise, it is that of a base class. Raises NotAdopted."""
-    for each in engine.__mro__:
-        package, _, module = each.__module__.rpartition(".")
+    """Find the ``adopt`` function for an engine class. Raises NotAdopted if there is none.
+
+    It is in ``x/adoption.py`` for a class in the package ``x``, or in ``x_adoption.py`` for a class in ``x.py``. Base
+    classes are searched next.
+    """
+    for base in engine.__mro__:
+        package, _, module = base.__module__.rpartition(".")
         for name in (f".{module}_adoption", ".adoption") if package else ():
-            if find_spec(name, package) and hasattr(found := import_module(name, package), "adopt"):
-                return cast("Callable[[Any, OldMount, NewMount], Awaitable[None]]", found.adopt)
+            if find_spec(name, package) and hasattr(adoption_module := import_module(name, package), "adopt"):
+                return cast("Callable[[Any, OldMount, NewMount], Awaitable[None]]", adoption_module.adopt)
     raise NotAdopted
 
 
 class Report(Protocol):
-    """A ``NewMount``, or the report of the whole takeover."""
+    """A ``NewMount``, or the report of the whole migration."""
 
-    def leave(self, what: str, why: str, /) -> None: ...
+    def leave(self, path: str, reason: str, /) -> None: ...
 
 
 @contextmanager
-def reported(report: Report, what: str) -> Iterator[None]:
-    """Go on without an object that cannot be taken over, and tell the operator why. ``what``: its path in the API."""
+def reported(report: Report, path: str) -> Iterator[None]:
+    """Suppress errors from migrating the object at the API path ``path``, and report it as skipped instead."""
     try:
         yield
     except InvalidRequest as problem:
-        report.leave(what, str(problem))
+        report.leave(path, str(problem))
     except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError):  # the message may quote a secret
-        report.leave(what, "its data has an unknown form")
+        report.leave(path, "its data has an unknown form")
 
 
 def restricts(setting: str) -> bool:
-    """Whether an object would allow more without this setting, to judge by its name."""
+    """Return whether a setting's name suggests that the object would allow more without it."""
     return any(word.startswith(_RESTRICTING) for word in setting.lower().split("_"))
 
 
-def report_unknown(report: Report, what: str, stored: Mapping[str, Any], known: Collection[str]) -> None:
-    """Tell the operator which settings of an old object this server does not know. ``known``: the names of the others.
-    Raises InvalidRequest if one of them restricts what the object allows."""
+def report_unknown(report: Report, path: str, stored: Mapping[str, Any], known: Collection[str]) -> None:
+    """Report the settings of a migrated object that are not in ``known``.
+
+    Raises InvalidRequest if one of them restricts what the object allows, because dropping it would widen access.
+    """
     unknown = sorted(name for name, value in stored.items() if value and name not in known)
     if any(map(restricts, unknown)):
         raise InvalidRequest(f"it would allow more than before: this server does not know {', '.join(unknown)}")
     if unknown:
-        report.leave(what, f"it has settings that this server does not know: {', '.join(unknown)}")
+        report.leave(path, f"it has settings that this server does not know: {', '.join(unknown)}")
 
 
 def seconds(nanoseconds: int | None) -> int:
-    """Convert a duration. Parts of a second count as a whole one, since 0 often means something else."""
+    """Convert nanoseconds to seconds, rounding away from zero, because 0 often has a special meaning."""
     whole = -(-abs(nanoseconds or 0) // 10**9)
     return -whole if (nanoseconds or 0) < 0 else whole
 
 
 def moment(text: str | None) -> float:
-    """Convert a time to seconds since the epoch. No time, which is written as the year 1, becomes 0."""
+    """Convert an RFC 3339 time to seconds since the epoch. A missing time or Go's zero time (year 1) becomes 0."""
     return max(parse_rfc3339(text), 0.0) if text else 0.0

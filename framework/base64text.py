@@ -1,4 +1,4 @@
-"""Base64 for URLs, and decoding the base64 that people and programs send."""
+"""Base64url encoding, and decoding of the base64 that clients send."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ def for_url(raw: bytes) -> str:
 
 
 def decode(text: str, problem: str = "") -> bytes:
-    """Decode base64 (RFC 4648 section 4), ignoring line ends. Raises InvalidRequest with ``problem``, or with the
-    position of the error if ``problem`` is empty."""
+    """Decode base64 (RFC 4648 section 4), ignoring line breaks.
+
+    Raises InvalidRequest with the message ``problem``, or with the position of the error if that is empty.
+    """
     try:
         return strict(text)
     except ValueError:
@@ -27,14 +29,14 @@ def decode(text: str, problem: str = "") -> bytes:
     try:
         return strict(text)
     except ValueError:
-        found = _ALPHABET.match(text)
-        end = found.end() if found else 0
-        place = end
+        match = _ALPHABET.match(text)
+        end = match.end() if match else 0
+        position = end
         if end == len(text):
-            place -= end % 4
+            position -= end % 4
         elif end % 4 > 1:
-            place += len(text[end : end + 4 - end % 4]) - len(text[end : end + 4 - end % 4].lstrip("="))
-        raise InvalidRequest(problem or f"illegal base64 data at input byte {place}") from None
+            position += len(text[end : end + 4 - end % 4]) - len(text[end : end + 4 - end % 4].lstrip("="))
+        raise InvalidRequest(problem or f"illegal base64 data at input byte {position}") from None
 
 
 def decode_unpadded(text: str, problem: str = "") -> bytes:
@@ -46,7 +48,7 @@ def decode_unpadded(text: str, problem: str = "") -> bytes:
 
 
 def strict(text: str) -> bytes:
-    """Decode base64 that has no line ends. Raises ValueError."""
+    """Decode base64 without line breaks. Raises ValueError if it is invalid."""
     return b64decode(text, None, True)
 
 
@@ -60,14 +62,15 @@ def decode_input(text: str, problem: str = "unable to decode input as base64") -
 
 
 def bare(text: str) -> str:
-    """Return the text of a file without the spaces and line ends around it, and without the byte order mark of
-    Windows."""
+    """Strip surrounding whitespace and byte order marks from the text of a file."""
     return text.strip("\ufeff \t\r\n")
 
 
 def decode_text(text: str) -> str:
-    """Decode ``text`` if it is base64 of UTF-8, else return it unchanged: clients send policies and templates in either
-    form. Text of nothing but line ends also stays as it is."""
+    """Decode ``text`` if it is base64-encoded UTF-8, or else return it unchanged.
+
+    Clients send policies and templates in either form. Text that consists only of line breaks is also unchanged.
+    """
     try:
         return decode(text).decode() or text
     except (InvalidRequest, UnicodeDecodeError):

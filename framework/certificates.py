@@ -1,5 +1,4 @@
-"""What the certificates that the server makes for itself have in common: those of nodes, dev servers, plugins and ACME
-challenges."""
+"""Helpers for the certificates that the server generates for nodes, dev servers, plugins and ACME challenges."""
 
 from __future__ import annotations
 
@@ -32,17 +31,17 @@ def common_name(name: str) -> x509.Name:
 
 
 def builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, begins: datetime, ends: datetime
+    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, not_before: datetime, not_after: datetime
 ) -> x509.CertificateBuilder:
-    """A certificate without extensions, with a random serial number."""
+    """Return a builder for a certificate with a random serial number and no extensions."""
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(begins)
-        .not_valid_after(ends)
+        .not_valid_before(not_before)
+        .not_valid_after(not_after)
     )
 
 
@@ -51,27 +50,29 @@ def certificate(
     issuer: x509.Name,
     key: ec.EllipticCurvePublicKey,
     signer: ec.EllipticCurvePrivateKey,
-    begins: datetime,
-    ends: datetime,
+    not_before: datetime,
+    not_after: datetime,
     names: x509.SubjectAlternativeName | None = None,
     purposes: Iterable[x509.ObjectIdentifier] = (ExtendedKeyUsageOID.SERVER_AUTH,),
 ) -> x509.Certificate:
-    """A certificate for a server with these names; without any, for an authority that signs those of servers."""
+    """Issue a leaf certificate for ``names``, or a CA certificate if ``names`` is None."""
     ca = names is None
-    made = (
-        builder(subject, issuer, key, begins, ends)
+    draft = (
+        builder(subject, issuer, key, not_before, not_after)
         .add_extension(x509.BasicConstraints(ca, path_length=0 if ca else None), critical=True)
         .add_extension(_key_usage(ca=ca), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
     )
     if names is not None:
-        made = made.add_extension(x509.ExtendedKeyUsage(purposes), critical=False).add_extension(names, critical=False)
-    return made.sign(signer, hashes.SHA256())
+        draft = draft.add_extension(x509.ExtendedKeyUsage(purposes), critical=False).add_extension(
+            names, critical=False
+        )
+    return draft.sign(signer, hashes.SHA256())
 
 
 def _key_usage(*, ca: bool) -> x509.KeyUsage:
-    """An authority signs certificates, and all others sign handshakes."""
+    """Return the key usage of a CA, which signs certificates and CRLs, or of a leaf, which signs handshakes."""
     return x509.KeyUsage(
         digital_signature=not ca, key_cert_sign=ca, crl_sign=ca, content_commitment=False, key_encipherment=False,
         data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
@@ -79,10 +80,10 @@ def _key_usage(*, ca: bool) -> x509.KeyUsage:
 
 
 def alternative_names(names: Iterable[str]) -> x509.SubjectAlternativeName:
-    found: list[x509.GeneralName] = []
+    general_names: list[x509.GeneralName] = []
     for name in names:
         try:
-            found.append(x509.IPAddress(ipaddress.ip_address(name)))
+            general_names.append(x509.IPAddress(ipaddress.ip_address(name)))
         except ValueError:
-            found.append(x509.DNSName(name.lower() if name.isascii() else name.encode("idna").decode()))
-    return x509.SubjectAlternativeName(found)
+            general_names.append(x509.DNSName(name.lower() if name.isascii() else name.encode("idna").decode()))
+    return x509.SubjectAlternativeName(general_names)

@@ -13,16 +13,18 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 @lru_cache(maxsize=4096)
 def network(text: str) -> Network:
-    """Parse a CIDR block. A single address counts as a block of one, and a block of IPv4 addresses inside IPv6
-    (``::ffff:192.0.2.0/120``) as one of IPv4. Raises ValueError."""
-    found = ipaddress.ip_network(text, strict=False)
-    if isinstance(found, ipaddress.IPv6Network) and found.prefixlen >= 96 and (v4 := found.network_address.ipv4_mapped):
-        return ipaddress.IPv4Network((v4, found.prefixlen - 96))
-    return found
+    """Parse a CIDR block. Raises ValueError if it is invalid.
+
+    A single address is a block of one. An IPv4-mapped block (``::ffff:192.0.2.0/120``) is converted to IPv4.
+    """
+    block = ipaddress.ip_network(text, strict=False)
+    if isinstance(block, ipaddress.IPv6Network) and block.prefixlen >= 96 and (v4 := block.network_address.ipv4_mapped):
+        return ipaddress.IPv4Network((v4, block.prefixlen - 96))
+    return block
 
 
 def address_in(address: str, cidrs: Sequence[str]) -> bool:
-    """Whether ``address`` is in any of the blocks. An invalid address is in none."""
+    """Return whether ``address`` is in any of the blocks. An invalid address is in none."""
     try:
         ip = ipaddress.ip_address(address)
     except ValueError:
@@ -33,13 +35,13 @@ def address_in(address: str, cidrs: Sequence[str]) -> bool:
 
 
 def within(cidrs: Sequence[str], blocks: Sequence[str]) -> list[str]:
-    """Return those of ``cidrs`` that are completely in one of ``blocks``."""
-    known = {network(block) for block in blocks}
-    sizes = {(each.version, each.prefixlen) for each in known}  # few, while comparing each with each takes long
+    """Return those of ``cidrs`` that are fully contained in one of ``blocks``."""
+    networks = {network(block) for block in blocks}
+    sizes = {(net.version, net.prefixlen) for net in networks}  # few sizes; comparing all pairs would be slow
 
     def fits(inner: Network) -> bool:
         return any(
-            version == inner.version and length <= inner.prefixlen and inner.supernet(new_prefix=length) in known
+            version == inner.version and length <= inner.prefixlen and inner.supernet(new_prefix=length) in networks
             for version, length in sizes
         )
 

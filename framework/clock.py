@@ -13,7 +13,7 @@ _EPOCH = datetime(1970, 1, 1)  # UTC
 
 class Clock(Protocol):
     def time(self) -> float:
-        """Seconds since the Unix epoch."""
+        """Return the seconds since the Unix epoch."""
 
 
 class SystemClock:
@@ -21,7 +21,7 @@ class SystemClock:
 
 
 class FakeClock:
-    """A clock that moves only when told to."""
+    """A clock that moves only when ``advance`` is called."""
 
     def __init__(self, now: float = 1_750_000_000.0) -> None:
         self.now = now
@@ -41,12 +41,12 @@ def rfc3339(seconds: float) -> str:
 
 
 def moment(seconds: float) -> str:
-    """Format UTC time like ``rfc3339``. 0 means never, and gives an empty text."""
+    """Format a UTC time like ``rfc3339``, but return an empty string for 0, which means never."""
     return rfc3339(seconds) if seconds else ""
 
 
 def exact_rfc3339(seconds: int, nanoseconds: int) -> str:
-    """Like ``rfc3339``, with decimals that a float cannot hold."""
+    """Format a UTC time like ``rfc3339``, with nanosecond precision, which a float cannot hold."""
     text = rfc3339(seconds)
     return f"{text[:-1]}.{nanoseconds:09}".rstrip("0") + "Z" if nanoseconds else text
 

@@ -47,61 +47,73 @@ class System(Protocol):
     def max_ttl(self) -> int: ...
 
     def lease_ttl(self, lease: Lease, increment: int = 0) -> int:
-        """The lifetime that ``lease`` would get if it were issued or renewed now, in seconds. Use it to tell another
-        system when to end something by itself."""
+        """Return the TTL, in seconds, that ``lease`` would get if it were issued or renewed now.
+
+        Use it to set a matching expiration time in an external system.
+        """
 
     def keep_deleted_for(self) -> float:
-        """How long users can restore what they have deleted, in seconds; 0: not at all."""
+        """Return how many seconds deleted data can be restored for; 0 means that it cannot be."""
 
     async def generate_password(self, policy: str) -> str:
         """Generate a password with a password policy. Raises InvalidRequest if there is no such policy."""
 
     async def database_plugin(self, name: str, version: str, *, new: bool = False) -> Any:
-        """Return what starts the registered program ``name``, which manages databases: a ``PluginSpec``, the
-        ``ProcessPool`` (see ``plugins/``), and the reason if this namespace may not use it. None if the server's
-        own plugin is used. ``new``: whether a connection chooses its plugin now. It must then keep the version of the
-        program. Raises InvalidRequest."""
+        """Resolve the registered database plugin ``name``, or return None if the built-in plugin is used.
+
+        The result is a ``PluginSpec``, the ``ProcessPool`` (see ``plugins/``), and the reason, if any, why this
+        namespace may not use the plugin. ``new`` means that a connection is choosing its plugin now, and must then
+        store the version. Raises InvalidRequest if the plugin cannot be resolved.
+        """
 
     async def external_key(self, reference: str) -> ExternalKey:
         """Return the key ``CONFIG:KEY`` of ``sys/external-keys``. Raises InvalidRequest if there is none, or this mount
         may not use it."""
 
     async def fill_template(self, template: str, client: Client | None, *, wildcards: bool = False) -> str | None:
-        """``template`` with the values that ``{{identity.entity.name}}`` and the like have for ``client``; None if
-        one has no value. Raises PermissionDenied for a value with a slash, or with ``*`` or ``+`` without
-        ``wildcards``: it could allow more than the template was written for."""
+        """Fill in placeholders such as ``{{identity.entity.name}}`` for ``client``. Returns None if one has no value.
+
+        Raises PermissionDenied if a value contains a slash, or ``*`` or ``+`` without ``wildcards``, because it could
+        allow more than the template intends.
+        """
 
     def cluster_id(self) -> str: ...
 
     def is_local(self) -> bool:
-        """Whether the mount was enabled with ``local``."""
+        """Return whether the mount was enabled with ``local``."""
 
     def allowed_headers(self) -> Collection[str]:
-        """The headers that answers may have, as the mount's setting ``allowed_response_headers`` has them."""
+        """Return the headers that responses may set, from the mount's ``allowed_response_headers``."""
 
     async def entity(self, id: str) -> Mapping[str, Any] | None:
-        """An entity with its ``aliases`` and ``groups``, in the format of the ``identity/`` API. None if it does not
-        exist."""
+        """Return an entity with its ``aliases`` and ``groups`` in the format of the ``identity/`` API, or None."""
 
     async def wrap(self, data: Mapping[str, Any], ttl: int) -> WrapInfo:
-        """Store ``data`` behind a token that fetches it once, within ``ttl`` seconds."""
+        """Store ``data`` behind a single-use wrapping token that expires after ``ttl`` seconds."""
 
     async def transact(self, work: Callable[[View], Awaitable[T]], *, settles: Intent | None = None) -> T:
-        """Run ``work`` on the mount's storage in a separate transaction. It runs again if others change what it has
-        read. Raises Unavailable and StoreError."""
+        """Run ``work`` on the mount's storage in a separate transaction, and retry it after a conflict.
+
+        The intent ``settles`` is marked as complete in the same transaction. Raises Unavailable or StoreError on
+        failure.
+        """
 
     def schedule(self, storage: View, when: float, id: str) -> None:
-        """Schedule a call of ``Engine.due`` with ``id`` at ``when`` (seconds since the epoch) or soon after. The call
-        happens on the active node, in a transaction. The schedule is stored in the transaction of ``storage``, the view
-        that the engine was given. ``due`` must check whether the time has come, because the call can come late or for
-        something unscheduled. A call that fails is repeated."""
+        """Schedule a call of ``Engine.due`` with ``id`` at ``when`` (seconds since the epoch) or soon after.
+
+        The schedule is stored in the transaction of ``storage``, the view that the engine was given. The call runs on
+        the active node, in a transaction, and is retried if it fails. ``due`` must check that the work is still due,
+        because the call can be late or may have been unscheduled.
+        """
 
     def unschedule(self, storage: View, when: float, id: str) -> None:
         """Cancel what was scheduled for exactly ``when``."""
 
     def uses(self, engine: Engine) -> bool:
-        """Whether requests or leases may still reach ``engine``. They never do if it was set up in a request that was
-        then not stored."""
+        """Return whether requests or leases may still reach ``engine``.
+
+        They never do if it was set up by a request whose transaction was not committed.
+        """
 
     def notify(
         self,
@@ -119,28 +131,27 @@ class System(Protocol):
         transaction of ``storage`` is committed. The server itself counts all clients that have a token."""
 
     def user_created(self, storage: View, name: str) -> None:
-        """Forget the failed logins of a new user, from when there was no such user. This happens when the transaction
-        of ``storage`` is committed."""
+        """Clear the failed logins recorded for a new user's name, once the transaction of ``storage`` is committed."""
 
     async def revoke_other_sessions(self, req: Request, name: str) -> None:
         """Revoke the sessions of the user with this alias name, except the caller's, in the transaction of ``req``.
         Call this only if the caller has proved that it knows the user's password."""
 
     def intend(self, kind: str, details: Mapping[str, Any]) -> AbstractAsyncContextManager[Intent]:
-        """Like ``Request.intend``, for work outside the store that no request has started:
+        """Record an intent like ``Request.intend``, for external work that no request has started:
 
             async with system.intend("password", {"new": password}) as intent:
                 await ...  # the other system changes it
                 await system.transact(keep, settles=intent)
 
-        If no transaction has settled the intent at the end of the block, or the server dies, the ``@recover`` method
-        gets it.
+        If no transaction has settled the intent by the end of the block, or the server crashes, it is passed to the
+        ``@recover`` method.
         """
 
 
 @dataclass(slots=True)
 class Context:
-    """Where an engine is mounted."""
+    """The mount of an engine, and the services available to it."""
 
     mount_point: str = ""
     accessor: str = ""
@@ -149,8 +160,8 @@ class Context:
     clock: Clock = field(default_factory=SystemClock)
     system: System | None = None
     namespace: str = ""  # its path, such as ``team/``; empty for the root
-    server_credentials: bool = False  # whether the mount may use those of the server: see clouds/own_credentials.py
-    files: ServerFiles = NO_FILES  # what its settings may name on the server
+    server_credentials: bool = False  # whether the mount may use the server's own; see clouds/own_credentials.py
+    files: ServerFiles = NO_FILES  # the server files that its settings may refer to
     active: bool = True  # whether this server may write, unlike a standby
 
 
@@ -162,7 +173,9 @@ class Engine:
     lease_kinds: ClassVar[Mapping[str, LeaseKind]] = {}
     help: ClassVar[str] = ""  # path-help for the mount itself
     client_certificates: ClassVar[bool] = False
-    """Whether ``Request.peer_certificates`` matters. Servers ask clients for certificates only if a mount uses them."""
+    """Whether the engine uses ``Request.peer_certificates``. Servers request client certificates only if a mount
+    does.
+    """
     _index: ClassVar[dict[tuple[str, str], list[Route]]] = {}  # by operation and literal first segment
     _matches: ClassVar[dict[tuple[str, str], tuple[Route, dict[str, str]]]] = {}  # a cache of recent matches
 
@@ -180,8 +193,11 @@ class Engine:
         """Called in a transaction when the mount has been created, and again after every unseal."""
 
     async def hand_over(self, storage: View, options: Mapping[str, str]) -> None:
-        """Called in the transaction that changes the options of the mount. Another engine answers all requests that
-        come after it has committed. Until then this one still gets some, and they may write after the commit."""
+        """Prepare for a change of the mount's options. Called in the transaction that changes them.
+
+        A new engine instance handles all requests after the commit. This one still receives requests until then, and
+        those may write after the commit.
+        """
 
     async def cleanup(self) -> None:
         """Called before the mount is removed or the server is sealed."""
@@ -192,7 +208,7 @@ class Engine:
         return ()
 
     async def due(self, storage: View, id: str) -> None:
-        """Called when something is due that the engine has scheduled with ``System.schedule``."""
+        """Perform the work that was scheduled under ``id`` with ``System.schedule``."""
 
     async def renew(self, req: Request, lease: Lease, increment: int) -> Lease:
         """Return the renewed lease, using the ``@renew`` method of its kind."""
@@ -212,8 +228,9 @@ class Engine:
             await getattr(self, kind.revoke)(req, lease)
 
     async def recover(self, req: Request, intent: Intent) -> None:
-        """Undo or complete what a request has announced but not stored, using the ``@recover`` method of its kind, or
-        else the ``@revoke`` method."""
+        """Undo or complete the work of an unsettled intent, using the ``@recover`` method of its kind, or else the
+        ``@revoke`` method.
+        """
         kind = self.lease_kinds[intent.kind]
         if kind.recover:
             await getattr(self, kind.recover)(req, intent)
@@ -222,34 +239,47 @@ class Engine:
             await getattr(self, kind.revoke)(req, lease)
 
     async def adopt(self, old: OldMount, new: NewMount) -> None:
-        """Take over the data of the same mount from a server of Vault or OpenBao. By default, a function does so that
-        ``adoption_of`` finds. Raises NotAdopted if there is none."""
+        """Migrate the mount's data from a Vault or OpenBao server.
+
+        By default, this calls the ``adopt`` function in the engine's adoption module. Raises NotAdopted if there is
+        none.
+        """
         await adoption_of(type(self))(self, old, new)
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
-        """The kind and the ``internal`` data of a lease that the old server has issued for a secret of this mount. None
-        if there is nothing to revoke."""
+        """Convert a lease from the old server to a lease kind and ``internal`` data, or None if there is nothing to
+        revoke.
+        """
         return None
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
-        """What ``renew_login`` needs as ``Auth.internal`` for a token that the old server has issued. ``internal`` is
-        what it kept for the same purpose, and ``meta`` the metadata of the token, such as ``username``. If something is
-        missing, ``renew_login`` must refuse later."""
+        """Return the ``Auth.internal`` data that ``renew_login`` needs for a token from the old server.
+
+        ``internal`` is the old server's equivalent, and ``meta`` the token's metadata, such as ``username``. If
+        something is missing, ``renew_login`` must reject the renewal later.
+        """
         return internal
 
     async def login_role(self, req: Request, p: Any) -> str:
-        """The role for which a login with the parameters ``p`` asks; empty if there is none. Override this if logins
-        have roles, so that each role can have its own limits. It need not verify any credentials."""
+        """Return the role that a login with the parameters ``p`` requests, or an empty string.
+
+        Override this if logins have roles, so that each role can have its own quotas. It need not verify credentials.
+        """
         return ""
 
     def refusal(self, path: str, error: CaveauError) -> Response | None:
-        """The answer to a request that a rate limit refuses before it reaches the engine; None for the usual one.
-        Override this if clients expect errors in another format."""
+        """Return the response for a request that a rate limit rejected, or None for the default one.
+
+        Override this if clients expect errors in another format.
+        """
         return None
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        """Called when a token of this auth method is renewed. ``auth`` is the result of its login, with the policies
-        that the token has. Return the new result, or raise InvalidRequest to refuse. Override this in auth methods."""
+        """Revalidate a login when its token is renewed. Override this in auth methods.
+
+        ``auth`` is the result of the login, with the token's current policies. Return the new result, or raise
+        InvalidRequest to reject the renewal.
+        """
         raise InvalidRequest("lease is not renewable")
 
     def __init_subclass__(cls) -> None:
@@ -274,7 +304,7 @@ class Engine:
 
     @classmethod
     def offers(cls, declaration: Declaration) -> bool:
-        """Whether the engine has a route that one of its classes declares. Override this to leave some out."""
+        """Return whether to include a declared route. Override this to omit inherited routes."""
         return True
 
     @classmethod
@@ -283,13 +313,13 @@ class Engine:
 
         Raises UnsupportedPath, or UnsupportedOperation if the path exists only for other operations.
         """
-        known = cls._matches.get((op, path))
-        if known is not None:
-            return known
+        cached = cls._matches.get((op, path))
+        if cached is not None:
+            return cached
         first = path.partition("/")[0]
         for route in cls._candidates(op, first):
-            if found := route.regex.fullmatch(path):
-                match = route, {k: v for k, v in found.groupdict().items() if v is not None}
+            if regex_match := route.regex.fullmatch(path):
+                match = route, {k: v for k, v in regex_match.groupdict().items() if v is not None}
                 if len(cls._matches) >= _MATCHES_KEPT:
                     cls._matches.clear()
                 if len(path) <= _LONGEST_KEPT:
@@ -300,11 +330,11 @@ class Engine:
 
     @classmethod
     def _candidates(cls, op: str, first: str) -> Sequence[Route]:
-        """The routes of an operation that can match a path with this first segment."""
+        """Return the routes of an operation that can match a path with this first segment."""
         return cls._index.get((op, first)) or cls._index.get((op, "")) or ()
 
     def needs_token(self, route: Route) -> bool:
-        """Whether only requests with a token can call ``route`` now."""
+        """Return whether ``route`` currently requires a token."""
         return route.auth
 
     async def has_case_sensitive_names(self, storage: ReadView) -> bool:
@@ -313,7 +343,7 @@ class Engine:
         return False
 
     def load(self, route: Route, captures: Mapping[str, str], data: Mapping[str, Any]) -> tuple[Params, list[str]]:
-        """The parameters of a request to ``route``, and warnings about them."""
+        """Parse the parameters of a request to ``route``, and return them with any warnings."""
         return route.params.load(data, captures)
 
     async def handle(self, req: Request) -> Any:
@@ -325,17 +355,17 @@ class Engine:
 
     @classmethod
     def first_segments(cls) -> frozenset[str]:
-        """How the paths of the routes can begin; with "" in it, they can begin with anything."""
+        """Return the first path segments of the visible routes. An empty string stands for any segment."""
         return frozenset(_literal(route.template) for route in cls.routes if not route.hidden)
 
     @classmethod
     def templates(cls, keep: Callable[[Route], bool]) -> list[str]:
-        """The distinct templates of the routes for which ``keep`` is true."""
+        """Return the distinct templates of the routes for which ``keep`` is true."""
         return sorted({r.template for r in cls.routes if keep(r)})
 
 
 def _indexed(routes: Iterable[Route]) -> dict[tuple[str, str], list[Route]]:
-    """The routes that can match a path, by operation and first segment ("" for any other), in their order."""
+    """Index routes by operation and first segment ("" for any other), preserving their order."""
     index: dict[tuple[str, str], list[Route]] = {}
     for route in routes:
         anywhere = index.setdefault((route.op, ""), [])
@@ -350,30 +380,32 @@ def _indexed(routes: Iterable[Route]) -> dict[tuple[str, str], list[Route]]:
 
 @functools.cache
 def _literal(template: str) -> str:
-    """The first segment of the template's paths if it is always the same, else empty."""
-    found = re.match(r"([^/\[{]*)(?=$|/|\[/)", template)
-    return found[1] if found else ""
+    """Return the template's first segment if it is a literal, or else an empty string."""
+    match = re.match(r"([^/\[{]*)(?=$|/|\[/)", template)
+    return match[1] if match else ""
 
 
 @functools.cache  # an engine made of several classes has the routes of each
-def _build(name: str, function: Callable[..., Any], d: Declaration) -> Route:
-    where = f"{function.__qualname__}: {d.op} {d.template!r}"
+def _build(name: str, function: Callable[..., Any], declaration: Declaration) -> Route:
+    """Build the route for a declaration on the handler ``function``. Raises TypeError if the declaration is invalid."""
+    location = f"{function.__qualname__}: {declaration.op} {declaration.template!r}"
     params = function.__annotations__.get("p")
     if isinstance(params, str):  # usually a plain name; resolving the whole signature takes much longer
         names = inspect.unwrap(function).__globals__
         params = names.get(params) or typing.get_type_hints(function).get("p")
     if not (isinstance(params, type) and issubclass(params, Params)):
-        raise TypeError(f"{where}: annotate the parameter p with a Params class")
-    if undeclared := sorted(set(captures(d.template)) - set(params.specs)):
-        raise TypeError(f"{where}: captures undeclared {undeclared}")
-    if d.login and d.login not in params.specs:
-        raise TypeError(f"{where}: the parameters have no {d.login}")
+        raise TypeError(f"{location}: annotate the parameter p with a Params class")
+    if undeclared := sorted(set(captures(declaration.template)) - set(params.specs)):
+        raise TypeError(f"{location}: captures undeclared {undeclared}")
+    if declaration.login and declaration.login not in params.specs:
+        raise TypeError(f"{location}: the parameters have no {declaration.login}")
     if not (function.__doc__ or "").strip() and sys.flags.optimize < 2:  # python -OO removes them all
-        raise TypeError(f"{where}: a route needs a docstring; it is the help text")
-    return Route.of(d, name, params, function.__doc__ or "")
+        raise TypeError(f"{location}: a route needs a docstring; it is the help text")
+    return Route.of(declaration, name, params, function.__doc__ or "")
 
 
 def _refuse_twins(cls: type, routes: list[Route]) -> None:
+    """Raise TypeError if two handlers serve the same operation and path."""
     seen: dict[tuple[str, str], str] = {}
     for route in routes:
         for path in route.shapes():

@@ -12,9 +12,9 @@ T = TypeVar("T")
 
 
 class CaveauError(Exception):
-    """``str(error)`` is the text in ``{"errors": [...]}``; if it is empty, the list is too."""
+    """The base class of client-visible errors. ``str(error)`` goes into ``{"errors": [...]}``, unless it is empty."""
 
-    status: int = 500  # something broke inside; the message is logged, and shown
+    status: int = 500  # an internal error; the message is logged and returned
     data: Mapping[str, Any] | None = None  # returned with the error, as Vault does for a deleted KV v2 version
     response: Response | None = None  # sent instead, for protocols that have their own error format
 
@@ -28,7 +28,7 @@ class InvalidRequest(CaveauError):
     status = 400  # invalid input; the message says what to change
 
     def during(self, task: str) -> InvalidRequest:
-        """Return the same error with a message that begins with what it was about."""
+        """Return a copy of the error with ``task`` prefixed to its message."""
         error = InvalidRequest(f"{task}: {self}")
         error.status = self.status
         return error
@@ -39,9 +39,11 @@ class NotSet(InvalidRequest):
 
 
 class InvalidCredentials(InvalidRequest):
-    """A failed login. ``known``: whether the user exists. The client must not learn this. ``reason`` is for operators,
-    like that of ``LoginRefused``, if the credentials are right. ``counts``: whether it may be one of many guesses,
-    which lock out the user."""
+    """A failed login.
+
+    ``known`` is whether the user exists, which the client must not learn. ``reason`` tells operators why correct
+    credentials were rejected, as in ``LoginRefused``. ``counts`` is whether the attempt counts toward user lockout.
+    """
 
     def __init__(self, message: str, *, known: bool, reason: str = "", counts: bool = True) -> None:
         super().__init__(message)
@@ -59,8 +61,7 @@ class MultipleErrors(InvalidRequest):
 
 
 class ServiceFailed(InvalidRequest):
-    """Another service has not done what the request needs. ``temporary``: whether the same request may succeed later.
-    Clients repeat it only if the status says that they have made no mistake."""
+    """An external service failed. If ``temporary`` is set, the status is 500 instead of 400, so that clients retry."""
 
     def __init__(self, message: str, *, temporary: bool) -> None:
         super().__init__(message)
@@ -69,7 +70,9 @@ class ServiceFailed(InvalidRequest):
 
 
 class ServiceUnreachable(ServiceFailed):
-    """Another service, which has to check a login. ``reason`` is for operators, like that of ``LoginRefused``."""
+    """The external service that verifies a login is unreachable. ``reason`` is for operators, as in
+    ``LoginRefused``.
+    """
 
     def __init__(self, service: str, reason: str) -> None:
         super().__init__(f"{service} cannot be reached; the server's log says why", temporary=True)
@@ -77,7 +80,7 @@ class ServiceUnreachable(ServiceFailed):
 
 
 class PermissionDenied(CaveauError):
-    """``hint`` says to the client which rule is missing. It is a second error in the answer."""
+    """Access was denied. ``hint`` names the missing policy rule, and is returned as a second error."""
 
     status = 403  # no valid token, or its policies do not allow this
 
@@ -91,8 +94,7 @@ class PermissionDenied(CaveauError):
 
 
 class LoginRefused(PermissionDenied):
-    """A proof of identity was not accepted. ``reason`` is for operators: it is in the server's log and in the audit
-    entry, and not in the answer."""
+    """A proof of identity was rejected. ``reason`` goes to the server log and the audit log, but not to the client."""
 
     def __init__(self, reason: str) -> None:
         super().__init__()
@@ -118,7 +120,7 @@ class UnsupportedPath(CaveauError):
 
 
 class UnsupportedOperation(CaveauError):
-    """``allowed``: the operations that the path supports."""
+    """The path does not support the operation. ``allowed`` lists the operations that it supports."""
 
     status = 405  # the path exists, but not for this operation
 
@@ -158,14 +160,14 @@ class NotActive(Unavailable):
 
 
 class NoActiveNode(Unavailable):
-    """No node has received the request. ``reason``: why there may be none for longer."""
+    """The request reached no active node. ``reason`` explains why that may persist."""
 
     def __init__(self, reason: str = "") -> None:
         super().__init__(f"the cluster has no active node at the moment{reason and f': {reason}'}; try again")
 
 
 class NeedsLeader(Exception):
-    """Not an error for clients: only the active node can answer the request, so it is forwarded there."""
+    """An internal signal to forward the request, because only the active node can handle it."""
 
 
 class StoreError(CaveauError):
@@ -191,7 +193,9 @@ class OutcomeUnknown(StoreError):
 
 
 class StoredByNewer(StoreError):
-    """``fields``: those that this version does not know. They could restrict something, so it does not ignore them."""
+    """A newer version stored this record with unknown ``fields``. They are not ignored, since they could be
+    restrictions.
+    """
 
     status = 503
 
@@ -207,20 +211,20 @@ class ReadOnlyStorage(CaveauError):
 
 
 class Conflict(CaveauError):
-    """Another request has changed something that this transaction had read, so it runs again."""
+    """Another request changed data that this transaction had read, so the transaction is retried."""
 
 
 def forget_traceback(error: BaseException) -> None:
-    """Drop the traceback of an error that was dealt with, and those of the errors behind it.
+    """Drop the traceback of a handled error, and those of its causes.
 
-    Its frames often refer to the error in turn, for example through a future that they have awaited. Such a circle
-    stays in memory, with all data of the request, until Python's garbage collector finds it.
+    The frames often refer back to the error, for example through an awaited future. Such a reference cycle keeps all of
+    the request's data in memory until the garbage collector runs.
     """
     errors: list[BaseException | None] = [error]
     while errors:
-        found = errors.pop()
-        if found is not None and found.__traceback__ is not None:
-            found.__traceback__ = None
-            errors += found.__cause__, found.__context__
-            if isinstance(found, BaseExceptionGroup):
-                errors += found.exceptions
+        current = errors.pop()
+        if current is not None and current.__traceback__ is not None:
+            current.__traceback__ = None
+            errors += current.__cause__, current.__context__
+            if isinstance(current, BaseExceptionGroup):
+                errors += current.exceptions

@@ -1,4 +1,4 @@
-"""Keys that stay outside the server, in a hardware module or a key service, and work for engines."""
+"""The interface to keys that stay outside the server, in an HSM or a key management service."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ Padding = Literal["", "pkcs1v15", "pss"]
 
 
 class ExternalKey(Protocol):
-    """An RSA or EC key, or a symmetric one. Call its methods with ``offload.outside``, because they wait for an answer.
+    """An external RSA, EC or symmetric key.
 
-    They raise InvalidRequest, also if there is no answer.
+    Its methods block on the external service, so call them through the ``offload`` module. They raise InvalidRequest on
+    failure, including a timeout.
     """
 
     def public_key(self) -> bytes:

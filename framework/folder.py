@@ -1,4 +1,4 @@
-"""The stored records of one kind, by name."""
+"""A typed collection of stored records, keyed by name."""
 
 from __future__ import annotations
 
@@ -17,8 +17,9 @@ _REMEMBERED = 2000
 
 
 class Folder(Generic[R]):
-    """``path``: that of the folder, which ends in a slash. ``builtin`` records always exist, even if they are not
-    stored."""
+    """The records under the storage prefix ``path``, which ends in a slash. ``builtin`` records exist even if they are
+    not stored.
+    """
 
     def __init__(self, path: str, record: type[R], builtin: Mapping[str, R] = MappingProxyType({})) -> None:
         self.path = path
@@ -30,11 +31,11 @@ class Folder(Generic[R]):
         return self.builtin.get(name) if raw is None else self.decode(name, raw)
 
     async def names(self, view: ReadView) -> list[str]:
-        """All names, sorted."""
+        """Return all names, sorted."""
         return sorted({*self.builtin, *await view.list(self.path)})
 
     async def items(self, view: ReadView) -> AsyncIterator[tuple[str, R]]:
-        """All records with their names, sorted by name."""
+        """Yield all records with their names, sorted by name."""
         slices = Slices()
         for name in await self.names(view):
             await slices.next()
@@ -42,7 +43,7 @@ class Folder(Generic[R]):
                 yield name, record
 
     def put(self, view: View, name: str, record: R, *, new: bool = False) -> None:
-        """``new``: see ``View.put``."""
+        """Store a record. See ``View.put`` for ``new``."""
         view.put(self.path + name, record.dump(), new=new)
 
     def delete(self, view: View, name: str) -> None:

@@ -1,4 +1,4 @@
-"""Patterns in which ``*`` stands for any text, also for none. No other character is special."""
+"""Glob patterns in which ``*`` matches any text, including none. No other character is special."""
 
 from __future__ import annotations
 
@@ -6,19 +6,21 @@ from collections.abc import Iterable
 
 
 def _fits(text: str, glob: str) -> bool:
-    """A regular expression would take time that grows with each further ``*``; this searches the text once."""
+    """Match a glob that contains ``*`` in one pass. A regular expression would get slower with each additional
+    ``*``.
+    """
     first, *between, last = glob.split("*")
     start, end = len(first), len(text) - len(last)
     if start > end or not (text.startswith(first) and text.endswith(last)):
         return False
     for part in between:
-        found = text.find(part, start, end)
-        if found < 0:
+        index = text.find(part, start, end)
+        if index < 0:
             return False
-        start = found + len(part)
+        start = index + len(part)
     return True
 
 
 def matches(text: str, globs: Iterable[str]) -> bool:
-    """Whether one of the patterns fits the whole text."""
+    """Return whether any of the patterns matches the whole text."""
     return any(glob == text or ("*" in glob and _fits(text, glob)) for glob in globs)

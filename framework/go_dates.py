@@ -1,4 +1,4 @@
-"""Formats times like Go, whose layouts are examples: the time Mon Jan 2 15:04:05 2006."""
+"""Formats times with Go layouts, which are written as the reference time Mon Jan 2 15:04:05 2006."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ _PART = re.compile("|".join([r"[.,]0+(?!\d)", r"[.,]9+(?!\d)", *sorted(_PARTS, k
 
 
 def formatted(layout: str, seconds: float) -> str:
-    """Format a UTC time, in seconds since the epoch."""
+    """Format seconds since the epoch as a UTC time with a Go layout."""
     at = datetime.fromtimestamp(seconds, UTC)
 
-    def part(found: re.Match[str]) -> str:
-        name = found.group()
+    def part(match: re.Match[str]) -> str:
+        name = match.group()
         if name in _PARTS:
             return _PARTS[name].format(at=at, hour=at.hour % 12 or 12, half=f"{at:%p}".lower())
         digits = f"{at.microsecond:06}000"[: len(name) - 1]

@@ -33,7 +33,7 @@ class HclError(ValueError):
 
 
 class Octal(int):
-    """A number that the text has in octal digits, after a zero. File modes are written this way."""
+    """A number that was written in octal, with a leading zero, as file modes are."""
 
 
 Value: TypeAlias = "str | int | float | bool | list[Value] | Block | None"
@@ -60,12 +60,14 @@ class Block:
     line: int
 
     def all(self, key: str) -> Iterator[Item]:
-        """All items with this ``key``, with or without labels."""
+        """Return all items with this ``key``, with or without labels."""
         return (item for item in self.items if item.key == key)
 
     def last(self, key: str, read: Callable[[object], T], default: T) -> T:
-        """The last value of ``key``, which ``read`` converts. ``null``, which only exists in JSON, means no value.
-        Raises HclError."""
+        """Return the last value of ``key``, converted by ``read``, or ``default`` if it is absent or JSON ``null``.
+
+        Raises HclError if ``read`` raises ValueError.
+        """
         value = default
         for item in self.all(key):
             try:
@@ -75,35 +77,36 @@ class Block:
         return value
 
     def blocks(self, key: str, labels: int = 0) -> Iterator[tuple[tuple[str, ...], Block, int]]:
-        """All blocks with this ``key``, as ``(labels, block, line)`` with exactly ``labels`` labels.
+        """Yield all blocks with this ``key``, as ``(labels, block, line)`` with exactly ``labels`` labels.
 
-        Labels, nested blocks and lists of blocks are equivalent in HCL 1. So ``listener "tcp" {}``,
-        ``{"listener": {"tcp": {}}}``, ``{"listener": [{"tcp": {}}]}`` and ``{"listener": {"tcp": [{}]}}`` all yield
-        ``(("tcp",), Block, line)``. Raises ``HclError`` if a value is not a block.
+        Labels, nested blocks and lists of blocks are equivalent in HCL 1. So ``listener "tcp" {}``, ``{"listener":
+        {"tcp": {}}}``, ``{"listener": [{"tcp": {}}]}`` and ``{"listener": {"tcp": [{}]}}`` all yield ``(("tcp",),
+        Block, line)``. Raises ``HclError`` if a value is not a block.
         """
         for item in self.all(key):
             yield from _labelled(item, (), key, labels)
 
 
 def _labelled(
-    item: Item, found: tuple[str, ...], key: str, wanted: int
+    item: Item, labels: tuple[str, ...], key: str, label_count: int
 ) -> Iterator[tuple[tuple[str, ...], Block, int]]:
-    found += item.labels
+    """Yield the blocks in ``item`` with exactly ``label_count`` labels. ``labels`` are those collected so far."""
+    labels += item.labels
     for value in item.value if isinstance(item.value, list) else [item.value]:
         if not isinstance(value, Block):
-            raise HclError(f'"{key}" must be a block{" with a label" if wanted else ""}', item.line)
-        if len(found) > wanted:  # the remaining labels are nested blocks
-            inner = Item(found[wanted], found[wanted + 1 :], value, item.line)
-            yield found[:wanted], Block((inner,), item.line), item.line
-        elif len(found) == wanted:
-            yield found, value, item.line
+            raise HclError(f'"{key}" must be a block{" with a label" if label_count else ""}', item.line)
+        if len(labels) > label_count:  # the remaining labels are nested blocks
+            inner = Item(labels[label_count], labels[label_count + 1 :], value, item.line)
+            yield labels[:label_count], Block((inner,), item.line), item.line
+        elif len(labels) == label_count:
+            yield labels, value, item.line
         else:
             for child in value.items:
-                yield from _labelled(child, (*found, child.key), key, wanted)
+                yield from _labelled(child, (*labels, child.key), key, label_count)
 
 
 def is_json(text: str) -> bool:
-    """Whether ``parse`` treats ``text`` as JSON."""
+    """Return whether ``parse`` treats ``text`` as JSON."""
     return text.lstrip(_SPACE).startswith("{")
 
 
@@ -135,20 +138,20 @@ _JSON_ESCAPES = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "\\": "\
 
 
 class _Parser:
-    """A recursive descent parser. ``at`` is the position of the next character."""
+    """A recursive descent parser. ``position`` is the index of the next character."""
 
     def __init__(self, text: str, *, json: bool) -> None:
         self.text = text
         self.json = json
         self.at = 0
         self.depth = 0
-        self.newlines = [found.start() for found in re.finditer("\n", text)]
+        self.newlines = [match.start() for match in re.finditer("\n", text)]
 
-    def line(self, at: int | None = None) -> int:
-        return bisect_left(self.newlines, self.at if at is None else at) + 1
+    def line(self, position: int | None = None) -> int:
+        return bisect_left(self.newlines, self.at if position is None else position) + 1
 
-    def error(self, message: str, at: int | None = None) -> HclError:
-        return HclError(message, self.line(at))
+    def error(self, message: str, position: int | None = None) -> HclError:
+        return HclError(message, self.line(position))
 
     def peek(self) -> str:
         """Skip white space and comments, and return the next character, or ``""`` at the end."""
@@ -159,11 +162,14 @@ class _Parser:
             raise self.error("comment is not closed")
         return self.text[self.at : self.at + 1]
 
-    def expected(self, what: str) -> HclError:
-        found = self.peek()
-        return self.error(f"expected {what}, found {found!r}" if found else f"expected {what}, found the end")
+    def expected(self, description: str) -> HclError:
+        next_char = self.peek()
+        return self.error(
+            f"expected {description}, found {next_char!r}" if next_char else f"expected {description}, found the end"
+        )
 
     def take(self, char: str) -> bool:
+        """Consume the next character if it is ``char``, and return whether it was."""
         if self.peek() == char:
             self.at += 1
             return True
@@ -174,6 +180,7 @@ class _Parser:
             raise self.expected(repr(char))
 
     def enter(self) -> None:
+        """Count one more level of nesting. Raises HclError above ``MAX_DEPTH``."""
         self.depth += 1
         if self.depth > MAX_DEPTH:
             raise self.error(f"nested deeper than {MAX_DEPTH} levels")
@@ -311,8 +318,8 @@ class _Parser:
         raise self.error("'${' is not closed", start)
 
     def escape(self) -> str:
-        known = _JSON_ESCAPES if self.json else _ESCAPES
-        if (char := known.get(self.text[self.at + 1 : self.at + 2])) is not None:
+        escapes = _JSON_ESCAPES if self.json else _ESCAPES
+        if (char := escapes.get(self.text[self.at + 1 : self.at + 2])) is not None:
             self.at += 2
             return char
         if code := _UNICODE.match(self.text, self.at):
@@ -330,6 +337,7 @@ class _Parser:
         raise self.error("unknown escape in a string")
 
     def codepoint(self, code: re.Match[str]) -> str:
+        """Decode a Unicode escape, combining a surrogate pair into one character."""
         number = int(code[1] or code[2], 16)
         self.at = code.end()
         if 0xD800 <= number < 0xDC00 and (low := _UNICODE.match(self.text, self.at)) and low[1]:
@@ -342,8 +350,10 @@ class _Parser:
         return chr(number)
 
     def heredoc(self) -> str:
-        """``<<EOF`` keeps the text unchanged, up to the closing marker, which may be indented. ``<<-EOF`` removes the
-        indentation of the closing marker from all lines."""
+        """Parse a heredoc. ``<<EOF`` keeps the text unchanged, up to the closing marker, which may be indented.
+
+        ``<<-EOF`` removes the indentation of the closing marker from all lines.
+        """
         opening = _HEREDOC.match(self.text, self.at)
         if opening is None:
             raise self.error("invalid heredoc")

@@ -1,6 +1,6 @@
-"""Engines whose work a program does that the server starts.
+"""The base class of engines that are implemented by an external plugin process.
 
-Their methods are not those of every engine, because others may already have routes with these names.
+Its extra methods are not on ``Engine``, because other engines may already have routes with these names.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class HostedEngine(Engine):
         await self.setup(storage)
 
     async def adopt(self, old: OldMount, new: NewMount) -> None:
-        """The program reads its data as it has written them."""
+        """Copy all entries unchanged, because the plugin reads its data in the format in which it wrote it."""
         for key in old.keys(""):
             if (value := old.get(key)) is not None:
                 await new.put(key, value)
@@ -31,12 +31,11 @@ class HostedEngine(Engine):
         return {"internal": internal}
 
     def reload(self) -> None:
-        """Called before a new instance takes the place of this one, because an administrator has asked for it."""
+        """Called before a new instance replaces this one, when an administrator reloads the plugin."""
 
     async def retire(self) -> None:
         """Called before ``cleanup`` when the mount is removed, after its leases were revoked."""
 
     async def describe(self, path: str) -> Mapping[str, Any]:
-        """The help for a path, empty for the mount itself: a text as ``help``, and an OpenAPI document as
-        ``openapi``."""
+        """Return the help for a path, or for the mount if it is empty: text as ``help``, and OpenAPI as ``openapi``."""
         return {}

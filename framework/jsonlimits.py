@@ -31,21 +31,21 @@ class Limits:
     max_request_json_memory: float  # bytes: the text, and 16 for each value in it
 
     def __post_init__(self) -> None:
-        for each in fields(self):
-            if getattr(self, each.name) < 0:
-                object.__setattr__(self, each.name, math.inf)
+        for limit_field in fields(self):
+            if getattr(self, limit_field.name) < 0:
+                object.__setattr__(self, limit_field.name, math.inf)
         object.__setattr__(self, "max_json_depth", min(self.max_json_depth, MAX_DEPTH))
 
 
 class LimitExceeded(ValueError):
-    def __init__(self, what: str, name: str, limit: float) -> None:
-        super().__init__(f"{_COMPLEX}: {what}; {name} is {limit:.0f} (a setting of the server's listener)")
+    def __init__(self, description: str, name: str, limit: float) -> None:
+        super().__init__(f"{_COMPLEX}: {description}; {name} is {limit:.0f} (a setting of the server's listener)")
 
 
 class Reader:
-    """Reads JSON texts within ``limits``. Texts too short to exceed any limit are only parsed.
+    """Parses JSON within ``limits``. Texts that are too short to exceed any limit skip the checks.
 
-    ``turn`` is held by whoever parses a part of a large text: see ``jsonpieces``.
+    ``lock`` is held while a piece of a large text is parsed; see ``jsonpieces``.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -77,13 +77,13 @@ class Reader:
         return value
 
     def _weigh(self, raw: bytes) -> None:
-        """Count strings and values before any of them is created."""
+        """Count the strings and values in a text before parsing it, and check them against the limits."""
         bare = _STRING.sub(b'"', raw)
         values = bare.count(b",") + bare.count(b":") + bare.count(b"[") + bare.count(b"{") + 1
         self.check_size(len(raw), bare.count(b'"'), values)
 
     def check_size(self, size: int, strings: int, values: int) -> None:
-        """Raise LimitExceeded if a text of ``size`` bytes cannot contain so many strings and values."""
+        """Raise LimitExceeded if a text of ``size`` bytes with this many strings and values exceeds a limit."""
         limits = self.limits
         if strings > limits.max_request_json_strings:
             raise LimitExceeded(f"{strings} strings", "max_request_json_strings", limits.max_request_json_strings)
@@ -100,6 +100,7 @@ class Reader:
             self._measure(value, math.inf)
 
     def _suspicious(self, raw: bytes) -> bool:
+        """Return whether a cheap scan suggests that the text could exceed a depth, length or count limit."""
         limits = self.limits
         return (
             len(raw) > limits.max_json_string_value_length
@@ -108,30 +109,31 @@ class Reader:
             >= min(limits.max_json_object_entry_count, limits.max_json_array_element_count)
         )
 
-    def _measure(self, value: Any, deepest: float) -> None:
-        longest = self.limits.max_json_string_value_length
+    def _measure(self, value: Any, max_depth: float) -> None:
+        """Walk a parsed value, and raise LimitExceeded if its depth, a string or a container exceeds its limit."""
+        max_length = self.limits.max_json_string_value_length
         level: list[Any] = [value]
         depth = 0
         while level:
-            deeper: list[Any] = []
-            for each in level:
-                if isinstance(each, dict | list):
-                    self.check_count(each)
-                    deeper.extend(each.values() if isinstance(each, dict) else each)
-                elif isinstance(each, str) and len(each) * 4 > longest and len(each.encode()) > longest:
+            next_level: list[Any] = []
+            for item in level:
+                if isinstance(item, dict | list):
+                    self.check_count(item)
+                    next_level.extend(item.values() if isinstance(item, dict) else item)
+                elif isinstance(item, str) and len(item) * 4 > max_length and len(item.encode()) > max_length:
                     raise LimitExceeded(
-                        f"a string of {len(each.encode())} bytes", "max_json_string_value_length", longest
+                        f"a string of {len(item.encode())} bytes", "max_json_string_value_length", max_length
                     )
             depth += 1
-            if depth > deepest and any(isinstance(each, dict | list) for each in level):
-                raise LimitExceeded("exceeded max depth", "max_json_depth", deepest)
-            level = deeper
+            if depth > max_depth and any(isinstance(item, dict | list) for item in level):
+                raise LimitExceeded("exceeded max depth", "max_json_depth", max_depth)
+            level = next_level
 
     def check_count(self, value: dict[str, Any] | list[Any]) -> None:
         """Raise LimitExceeded if an object has too many entries, or an array too many elements."""
         limits = self.limits
         if isinstance(value, dict):
-            if len(value) > (most := limits.max_json_object_entry_count):
-                raise LimitExceeded("an object has too many entries", "max_json_object_entry_count", most)
-        elif len(value) > (most := limits.max_json_array_element_count):
-            raise LimitExceeded("an array has too many elements", "max_json_array_element_count", most)
+            if len(value) > (limit := limits.max_json_object_entry_count):
+                raise LimitExceeded("an object has too many entries", "max_json_object_entry_count", limit)
+        elif len(value) > (limit := limits.max_json_array_element_count):
+            raise LimitExceeded("an array has too many elements", "max_json_array_element_count", limit)

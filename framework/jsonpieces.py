@@ -1,10 +1,10 @@
-"""Parses and writes large JSON texts in steps, so that other requests can run in between.
+"""Parses and serializes large JSON texts incrementally, so that other requests can run in between.
 
-orjson parses a text in one go, and lets no other thread run in the meantime. So a large text is cut into pieces, and
-each becomes a text of its own: ``[1,2,3]`` is parsed as ``[1]`` and ``[null,2,3]``, whose first element is dropped. An
-array or object that is still open at the end of a piece is continued by the next ones.
+orjson parses a text in one call and holds the GIL meanwhile. So a large text is cut into pieces, and each becomes a
+complete JSON text: ``[1,2,3]`` is parsed as ``[1]`` and ``[null,2,3]``, whose first element is dropped. An array or
+object that is still open at the end of a piece is continued by the next ones.
 
-To find out where the text can be cut, Python only looks at its brackets. All else is done by methods of ``bytes``.
+To find the cut points, Python code looks only at brackets. Everything else is done by methods of ``bytes``.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from .slices import Slices, long_step
 
 AT_ONCE = 64 << 10
 """Texts of up to this many bytes are parsed in one step, which takes about a millisecond."""
-_UNLIMITED = Limits(**{each.name: math.inf for each in fields(Limits)})
+_UNLIMITED = Limits(**{limit_field.name: math.inf for limit_field in fields(Limits)})
 _WINDOW = 16 << 10  # bytes that are searched for brackets in one step
-_SLICE = 0.001  # seconds of steps without a pause
-_ESCAPED = 6  # bytes of the longest way to write one: \\u0041
+_SLICE = 0.001  # how long to run before yielding
+_ESCAPED = 6  # the longest encoding of one byte: \\u0041
 _BRACKET = re.compile(rb"[][{}]")
 _ARRAY, _ARRAY_END = b"[]"
 _OPENING = b"[{"
@@ -41,26 +41,26 @@ _OPEN_END = {True: b"null]", False: b"%b}" % _QUOTED}
 
 
 async def loads(raw: bytes, reader: Reader) -> Any:
-    """Like ``reader.loads``, in steps. If several texts are parsed at the same time, they take turns."""
+    """Parse like ``reader.loads``, but incrementally. Concurrent calls take turns through ``reader.lock``."""
     parsing = _Parsing(raw, reader)
     steps = parsing.steps()
-    going = True
-    while going:
+    has_more = True
+    while has_more:
         async with reader.turn:
             end = perf_counter() + _SLICE
-            while going and perf_counter() < end:
-                going = next(steps, False)
+            while has_more and perf_counter() < end:
+                has_more = next(steps, False)
             await asyncio.sleep(0)
     return parsing.value
 
 
 async def loads_stored(raw: bytes) -> Any:
-    """Parse a text that has been accepted before, in steps if it is large."""
+    """Parse a previously accepted text without limits, incrementally if it is large."""
     return await loads(raw, Reader(_UNLIMITED)) if len(raw) > AT_ONCE else jsontext.loads(raw)
 
 
 async def dumps_as_sent(value: Any) -> bytes:
-    """Like ``jsontext.dumps_as_sent``, in steps, for a value that was parsed by ``loads``."""
+    """Serialize like ``jsontext.dumps_as_sent``, but incrementally. The value must come from ``loads``."""
     slices = Slices()
     pieces = []
     for piece in _texts(value):
@@ -71,8 +71,11 @@ async def dumps_as_sent(value: Any) -> bytes:
 
 
 class _Container:
-    """An array or object of several pieces. ``value`` is what was parsed of it, and ``start`` is where the rest begins.
-    ``continued`` is whether something was parsed."""
+    """An array or object that spans several pieces.
+
+    ``value`` is the part parsed so far, ``start`` is where the rest begins, and ``continued`` is whether anything has
+    been parsed yet.
+    """
 
     def __init__(self, start: int, *, is_list: bool) -> None:
         self.start = start
@@ -82,10 +85,10 @@ class _Container:
 
 
 class _Parsing:
-    """The parsing of ``raw``. The text is treated as the only element of an array.
+    """The state of an incremental parse of ``raw``. The text is treated as the only element of an array.
 
-    ``_long`` has the containers whose text does not fit in a piece, and ``_short`` the open ones inside the last of
-    them. An array is in ``_short`` as the position of its text, and an object as the negative of that.
+    ``_long`` has the containers whose text does not fit in one piece, and ``_short`` the open containers inside the
+    last of those. ``_short`` stores an array as its position, and an object as its negated position.
     """
 
     def __init__(self, raw: bytes, reader: Reader) -> None:
@@ -95,7 +98,7 @@ class _Parsing:
         self._short: list[int] = []
         self._strings = 0
         self._values = 1
-        self._token = 0  # where a string, a number or white space may have begun that has not ended
+        self._token = 0  # where an unfinished string, number or whitespace may have started
         self._longest = _ESCAPED * reader.limits.max_json_string_value_length
 
     @property
@@ -105,29 +108,29 @@ class _Parsing:
 
     def steps(self) -> Iterator[bool]:
         """Parse the text. Yields True between two steps. Raises LimitExceeded, or ValueError for invalid JSON."""
-        short, deepest = self._short, self._reader.limits.max_json_depth
-        for at, text in _without_strings(self._raw):
-            self._weigh(at, text)
+        short, max_depth = self._short, self._reader.limits.max_json_depth
+        for offset, text in _without_strings(self._raw):
+            self._weigh(offset, text)
             done = 0
-            full = self._long[-1].start + AT_ONCE - at  # where in ``text`` there is enough for a piece
-            for found in _BRACKET.finditer(text):
-                here = found.start()
-                if here > full:
-                    self._cut(at, text, done, here)
-                    full = self._long[-1].start + AT_ONCE - at
-                done = here + 1
-                bracket = text[here]
+            full = self._long[-1].start + AT_ONCE - offset  # where in ``text`` there is enough for a piece
+            for match in _BRACKET.finditer(text):
+                index = match.start()
+                if index > full:
+                    self._cut(offset, text, done, index)
+                    full = self._long[-1].start + AT_ONCE - offset
+                done = index + 1
+                bracket = text[index]
                 if bracket in _OPENING:
-                    short.append(at + done if bracket == _ARRAY else -at - done)
-                    if len(short) + len(self._long) - 1 > deepest:
-                        raise LimitExceeded("exceeded max depth", "max_json_depth", deepest)
+                    short.append(offset + done if bracket == _ARRAY else -offset - done)
+                    if len(short) + len(self._long) - 1 > max_depth:
+                        raise LimitExceeded("exceeded max depth", "max_json_depth", max_depth)
                 elif not short:
-                    self._leave(at + here, is_list=bracket == _ARRAY_END)
-                    full = self._long[-1].start + AT_ONCE - at
+                    self._leave(offset + index, is_list=bracket == _ARRAY_END)
+                    full = self._long[-1].start + AT_ONCE - offset
                 elif (short.pop() > 0) != (bracket == _ARRAY_END):
-                    raise ValueError(f"unexpected bracket at byte {at + here}")
+                    raise ValueError(f"unexpected bracket at byte {offset + index}")
             if len(text) > full:
-                self._cut(at, text, done, len(text))
+                self._cut(offset, text, done, len(text))
             yield True
         if short or len(self._long) > 1:
             raise ValueError("unexpected end of data")
@@ -135,37 +138,37 @@ class _Parsing:
         if len(self._long[0].value) != 1:
             raise ValueError("unexpected content after the value")
 
-    def _weigh(self, at: int, text: bytes) -> None:
-        """Check the size of what begins in ``text``, before it is created."""
+    def _weigh(self, offset: int, text: bytes) -> None:
+        """Count the strings and values that start in ``text``, and check the limits before they are parsed."""
         strings = jsontext.occurrences(text, b'"') // 2
         values = sum(jsontext.occurrences(text, mark) for mark in (b",", b":", b"[", b"{"))
         if strings or values:
             self._strings += strings
             self._values += values
-            self._token = at
+            self._token = offset
             self._reader.check_size(len(self._raw), self._strings, self._values)
-        elif at - self._token > self._longest:
-            longest = self._reader.limits.max_json_string_value_length
-            raise LimitExceeded("a value is too long", "max_json_string_value_length", longest)
+        elif offset - self._token > self._longest:
+            max_length = self._reader.limits.max_json_string_value_length
+            raise LimitExceeded("a value is too long", "max_json_string_value_length", max_length)
 
     def _leave(self, end: int, *, is_list: bool) -> None:
-        """The innermost long container ends at ``end``."""
+        """Finish parsing the innermost long container, which ends at ``end``."""
         if len(self._long) == 1 or self._long[-1].is_list != is_list:
             raise ValueError(f"unexpected bracket at byte {end}")
         self._parse(end)
         self._long.pop()
         self._long[-1].start = end + 1
 
-    def _cut(self, at: int, text: bytes, start: int, end: int) -> None:
-        """Parse what has accumulated. ``text[start:end]`` belongs to the innermost container."""
-        while self._short and at + end - self._long[-1].start > AT_ONCE:
+    def _cut(self, offset: int, text: bytes, start: int, end: int) -> None:
+        """Parse the accumulated text as a piece. ``text[start:end]`` belongs to the innermost container."""
+        while self._short and offset + end - self._long[-1].start > AT_ONCE:
             opened = self._short.pop(0)
             inner = _Container(abs(opened), is_list=opened > 0)
             self._parse(inner.start - 1, inner)
             self._long.append(inner)
         comma = text.rfind(b",", start, end)
-        if comma >= 0 and not self._short and at + comma > self._long[-1].start:
-            self._parse(at + comma)
+        if comma >= 0 and not self._short and offset + comma > self._long[-1].start:
+            self._parse(offset + comma)
 
     def _parse(self, end: int, inner: _Container | None = None) -> None:
         """Parse the text of the innermost long container up to ``end``, where ``inner`` begins."""
@@ -190,33 +193,33 @@ class _Parsing:
 def _without_strings(raw: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the text in windows, each with its position. The contents of strings are replaced by zeros, or left out if
     they are long."""
-    at = 0
-    while at < len(raw):
-        parts = _without_escapes(raw[at : at + _WINDOW]).split(b'"')
+    offset = 0
+    while offset < len(raw):
+        parts = _without_escapes(raw[offset : offset + _WINDOW]).split(b'"')
         if len(parts) % 2 == 0:  # the last string does not end in this window
             parts.pop()
             if parts == [b""]:
-                yield at, b'""'
-                for at in _string_end(raw, at + 1):  # noqa: B020  # continues behind the string
-                    yield at, b""
+                yield offset, b'""'
+                for offset in _string_end(raw, offset + 1):  # noqa: B020  # continues behind the string
+                    yield offset, b""
                 continue
         parts[1::2] = map(bytes, map(len, parts[1::2]))
         text = b'"'.join(parts)
-        yield at, text
-        at += len(text)
+        yield offset, text
+        offset += len(text)
 
 
-def _string_end(raw: bytes, at: int) -> Iterator[int]:
+def _string_end(raw: bytes, offset: int) -> Iterator[int]:
     """Search for the end of a string in steps. The last number is the position after it."""
-    yield at
-    while at < len(raw):
-        text = _without_escapes(raw[at : at + AT_ONCE])
+    yield offset
+    while offset < len(raw):
+        text = _without_escapes(raw[offset : offset + AT_ONCE])
         quote = text.find(b'"')
         if quote >= 0:
-            yield at + quote + 1
+            yield offset + quote + 1
             return
-        at += len(text) - (text.endswith(b"\\") and len(text) > 1)
-        yield at
+        offset += len(text) - (text.endswith(b"\\") and len(text) > 1)
+        yield offset
 
 
 def _without_escapes(text: bytes) -> bytes:
@@ -225,35 +228,36 @@ def _without_escapes(text: bytes) -> bytes:
 
 
 def _texts(value: Any) -> Iterator[bytes]:
-    waiting = [value]  # values, and texts between them, in reverse order
-    while waiting:
-        item = waiting.pop()
+    """Yield the JSON text of a value in chunks, with sorted keys."""
+    stack = [value]  # values, and texts between them, in reverse order
+    while stack:
+        item = stack.pop()
         if type(item) is bytes:
             yield item
         elif type(item) not in _CONTAINERS:
-            yield jsontext.dumps_as_sent([item])[1:-1]  # small numbers are only found within others
+            yield jsontext.dumps_as_sent([item])[1:-1]  # small numbers are only detected inside a container
         elif _CONTAINERS.isdisjoint(map(type, item.values() if type(item) is dict else item)):
             yield from _flat_texts(item)
         elif type(item) is dict:
-            waiting.append(b"}")
+            stack.append(b"}")
             for key in sorted(item, reverse=True):
-                waiting += item[key], b",%b:" % jsontext.dumps(key)
-            waiting[-1] = b"{" + waiting[-1][1:]
+                stack += item[key], b",%b:" % jsontext.dumps(key)
+            stack[-1] = b"{" + stack[-1][1:]
         else:
-            waiting.append(b"]")
-            for each in reversed(item):
-                waiting += each, b","
-            waiting[-1] = b"["
+            stack.append(b"]")
+            for element in reversed(item):
+                stack += element, b","
+            stack[-1] = b"["
 
 
 def _flat_texts(item: dict[str, Any] | list[Any]) -> Iterator[bytes]:
-    """Yield the text of an object or array without others in it."""
+    """Yield the JSON text of an object or array that has no nested containers, in chunks."""
     before, after = (b"{", b"}") if isinstance(item, dict) else (b"[", b"]")
     piece: list[Any] = []
     size = 0
-    for each in sorted(item) if isinstance(item, dict) else item:
-        value = item[each] if isinstance(item, dict) else each
-        piece.append(each)
+    for member in sorted(item) if isinstance(item, dict) else item:
+        value = item[member] if isinstance(item, dict) else member
+        piece.append(member)
         size += len(value) if type(value) is str else 1
         if size > AT_ONCE:
             yield before + _flat_text(item, piece)
@@ -265,5 +269,5 @@ def _flat_texts(item: dict[str, Any] | list[Any]) -> Iterator[bytes]:
 
 
 def _flat_text(item: dict[str, Any] | list[Any], piece: list[Any]) -> bytes:
-    """The text of a part of ``item``, without brackets: these elements, or the entries with these keys."""
+    """Serialize the elements or keys in ``piece`` of ``item``, without the enclosing brackets."""
     return jsontext.dumps_as_sent({key: item[key] for key in piece} if isinstance(item, dict) else piece)[1:-1]

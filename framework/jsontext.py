@@ -44,7 +44,7 @@ def loads_flat(raw: bytes) -> Any:
 
 
 def object_in(raw: bytes) -> dict[str, Any] | None:
-    """The JSON object that another service has answered. None if the answer is anything else."""
+    """Parse another service's response body as a JSON object. Returns None if it is anything else."""
     try:
         value = orjson.loads(raw)
     except orjson.JSONDecodeError:
@@ -53,13 +53,12 @@ def object_in(raw: bytes) -> dict[str, Any] | None:
 
 
 def openings(raw: bytes) -> int:
-    """The number of opening brackets of arrays and objects, including those inside strings."""
+    """Count the opening brackets of arrays and objects, including those inside strings."""
     return occurrences(raw, b"[") + occurrences(raw, b"{")
 
 
 def occurrences(raw: bytes, mark: bytes) -> int:
-    """The number of occurrences of the byte ``mark`` in ``raw``. If there are few, this is six times as fast as
-    ``count``, which looks at every byte."""
+    """Count the byte ``mark`` in ``raw``. If it is rare, this is six times as fast as ``bytes.count``."""
     return len(raw) - len(raw.replace(mark, b""))
 
 
@@ -88,7 +87,7 @@ def dumps(value: Any, *, sort_keys: bool = True, records: Callable[[Any], Any] |
 
 
 def dumps_line(value: Any) -> bytes:
-    """Like ``dumps``, with a line end, and without copying a long text for it."""
+    """Like ``dumps``, but append a newline without copying the text."""
     try:
         return orjson.dumps(value, option=orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE)
     except TypeError:
@@ -96,19 +95,22 @@ def dumps_line(value: Any) -> bytes:
 
 
 def dumps_as_sent(value: Any) -> bytes:
-    """Like ``dumps``, for data of a client that will compare it with what it has sent, as Terraform does. Small numbers
-    have the notation of JavaScript and Go: 0.000001, and below that 1e-7."""
+    """Like ``dumps``, for data that a client such as Terraform compares with what it sent.
+
+    Small numbers use the notation of JavaScript and Go: 0.000001, and below that 1e-7.
+    """
     raw = dumps(value)
     return _SMALL_NUMBER.sub(_small_number, raw) if b"e-" in raw and _MAYBE_SMALL.search(raw) else raw
 
 
-def _small_number(found: re.Match[bytes]) -> bytes:
-    digit, more, exponent = found.groups()
+def _small_number(match: re.Match[bytes]) -> bytes:
+    """Rewrite a matched number with a negative exponent in the notation of JavaScript. Strings are left unchanged."""
+    digit, fraction, exponent = match.groups()
     if digit is None:  # a string
-        return found[0]
+        return match[0]
     if (places := int(exponent)) <= _DECIMAL_PLACES:
-        return b"0.%b%b%b" % (b"0" * (places - 1), digit, more or b"")
-    return b"%b%be-%d" % (digit, b"." + more if more else b"", places)
+        return b"0.%b%b%b" % (b"0" * (places - 1), digit, fraction or b"")
+    return b"%b%be-%d" % (digit, b"." + fraction if fraction else b"", places)
 
 
 def _unwrap(value: Any) -> Any:
@@ -118,6 +120,7 @@ def _unwrap(value: Any) -> Any:
 
 
 def _loads_exact(raw: bytes) -> Any:
+    """Parse with the standard library, which keeps large integers exact, while rejecting what orjson rejects."""
     text = raw.decode()
     try:
         value = json.loads(text, parse_int=_integer, parse_float=_finite, parse_constant=_refuse_constant)
@@ -131,7 +134,7 @@ def _loads_exact(raw: bytes) -> Any:
 def _integer(text: str) -> int:
     try:
         return int(text)
-    except ValueError:  # Python's limit for the time that this takes
+    except ValueError:  # Python limits the digits, to bound the conversion time
         raise ValueError(f"a number has {len(text)} digits, which is too long: send it as a string") from None
 
 

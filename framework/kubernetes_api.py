@@ -1,4 +1,4 @@
-"""A client for the API server of Kubernetes, the settings that say how to reach it, and label selectors."""
+"""A client for the Kubernetes API server, its connection settings, and label selectors."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from .yamltext import loads
 
 _log = logging.getLogger(__name__)
 
-_AT_ONCE = 32  # requests; thousands of pods may start at the same moment
+_AT_ONCE = 32  # thousands of pods may start at the same moment
 _REREAD_SECONDS = 60.0  # Kubernetes replaces the files of a pod long before they expire
 _ONCE = {"repeatable": False}
 
 
 @dataclass(frozen=True, slots=True)
 class Cluster(Settings):
-    """Base class of stored settings that contain how to reach the API server of a cluster."""
+    """The base class of stored settings that describe the connection to a cluster's API server."""
 
     kubernetes_host: Annotated[str, Field("URL of the API server, or its host and port.")] = ""
     kubernetes_ca_cert: Annotated[
@@ -45,18 +45,19 @@ class Cluster(Settings):
 
 
 class ApiServer:
-    """Keeps its connections, and the token and the CA of this server's pod."""
+    """A client for one API server. It caches its connections, and the token and CA certificate of this server's pod."""
 
     def __init__(self, cluster: Cluster, token: str, clock: Clock, *, server_credentials: bool) -> None:
-        """``token``: that of a service account; if it is empty, the one of this server's pod.
-        ``server_credentials``: see ``Context``."""
+        """``token`` is a service account token; if it is empty, the pod's is used. See
+        ``Context.server_credentials``.
+        """
         self.cluster, self._own = cluster, token.strip()
         self._may_use_own = server_credentials
         self._clock = clock
         self._client: HttpClient | None = None
         self._trusted = self._pod_token = ""  # the CA certificates in use, and the token of this server's pod
         self._read = 0.0  # when the files of the pod were read
-        self._turn = asyncio.Semaphore(_AT_ONCE)  # the time limit of a request does not include waiting for its turn
+        self._turn = asyncio.Semaphore(_AT_ONCE)  # time spent waiting here is not part of a request's timeout
         self._clients: list[HttpClient] = []  # also those with older CA certificates: requests may still use them
 
     async def close(self) -> None:
@@ -71,8 +72,10 @@ class ApiServer:
     async def ask(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, other_token: str = ""
     ) -> dict[str, Any]:
-        """Send a request and return the object in the answer. ``path``: see ``path_of``. ``other_token``: used if there
-        is no own token. Raises ApiError."""
+        """Send a request, and return the JSON object in the response. Raises ApiError on failure.
+
+        Build ``path`` with ``path_of``. ``other_token`` is used only if there is no configured token and no pod token.
+        """
         client = await self._current_client()
         token = self._own or self._pod_token or other_token
         if not token:
@@ -88,20 +91,22 @@ class ApiServer:
         if self._client is not None and abs(self._clock.time() - self._read) <= _REREAD_SECONDS:
             return self._client
         if self._client is not None:
-            self._read = self._clock.time()  # others need not wait
+            self._read = self._clock.time()  # concurrent requests keep using the current client
         trusted, token = cluster.kubernetes_ca_cert, ""
         if not cluster.disable_local_ca_jwt:
-            own = await pod_file("ca.crt")
-            # Only the pod's own cluster gets its token. Otherwise, everybody who may configure a mount could get it.
-            is_own = own and cluster.url.startswith("https://") and "".join(trusted.split()) in "".join(own.split())
-            if is_own and may_send_pod_token(cluster.url, allowed=self._may_use_own):
+            pod_ca = await pod_file("ca.crt")
+            # Only the pod's own cluster gets its token. Otherwise, anyone who can configure a mount could obtain it.
+            is_pod_cluster = (
+                pod_ca and cluster.url.startswith("https://") and "".join(trusted.split()) in "".join(pod_ca.split())
+            )
+            if is_pod_cluster and may_send_pod_token(cluster.url, allowed=self._may_use_own):
                 token = (await pod_file("token")).strip()
-            elif is_own and not self._own and self._client is None:
+            elif is_pod_cluster and not self._own and self._client is None:
                 _log.warning(
                     "the token of this server's pod is not sent to %s: outside the root namespace, use"
                     " kubernetes_host=https://kubernetes.default.svc or configure a token", cluster.url,
                 )  # fmt: skip
-            trusted = trusted or own or self._trusted
+            trusted = trusted or pod_ca or self._trusted
             if not trusted:  # the client would trust every CA of the system
                 raise ApiError(f"{FOLDER}/ca.crt cannot be read")
         self._pod_token, self._read = token, self._clock.time()
@@ -112,8 +117,10 @@ class ApiServer:
 
 
 def path_of(base: str, *names: str) -> str:
-    """Return the path of an object or a list: ``path_of("/api/v1/namespaces", "shop", "serviceaccounts")``. Raises
-    ApiError if one of the names would lead elsewhere."""
+    """Build the path of an object or collection: ``path_of("/api/v1/namespaces", "shop", "serviceaccounts")``.
+
+    Raises ApiError if a name is empty or would traverse the path.
+    """
     for name in names:
         if name in ("", ".", ".."):
             raise ApiError(f"there is no object with the name {name!r}", 404)
@@ -132,10 +139,10 @@ _OPERATORS = {
 def parse_selector(text: str) -> Mapping[str, Any]:
     """Parse a label selector: ``matchLabels`` and ``matchExpressions``, in JSON or YAML. Do this in a thread when it is
     new. Raises ValueError."""
-    found = loads(text)
-    if not isinstance(found, dict) or found.keys() - {"matchLabels", "matchExpressions"}:
+    selector = loads(text)
+    if not isinstance(selector, dict) or selector.keys() - {"matchLabels", "matchExpressions"}:
         raise ValueError("a selector has only matchLabels and matchExpressions")
-    labels, expressions = found.get("matchLabels") or {}, found.get("matchExpressions") or []
+    labels, expressions = selector.get("matchLabels") or {}, selector.get("matchExpressions") or []
     if not isinstance(labels, dict) or not _texts([*labels, *labels.values()]):
         raise ValueError('matchLabels has names and texts, such as {"team": "shop"}')
     if not isinstance(expressions, list) or not all(map(_is_expression, expressions)):
@@ -143,21 +150,21 @@ def parse_selector(text: str) -> Mapping[str, Any]:
     return {"matchLabels": labels, "matchExpressions": expressions} if labels or expressions else {}
 
 
-def _is_expression(each: object) -> bool:
-    if not isinstance(each, dict) or not _texts([each.get("key"), each.get("operator")]):
+def _is_expression(expression: object) -> bool:
+    if not isinstance(expression, dict) or not _texts([expression.get("key"), expression.get("operator")]):
         return False
-    operator, values = each["operator"], each.get("values") or []
+    operator, values = expression["operator"], expression.get("values") or []
     return operator in _OPERATORS and _texts(values) and bool(values) == (operator in ("In", "NotIn"))
 
 
 def _texts(values: object) -> bool:
-    """Return whether this is a list of texts. In YAML, ``true`` and ``1`` are not, and never equal a label."""
-    return isinstance(values, list) and all(isinstance(each, str) for each in values)
+    """Return whether this is a list of strings. YAML's ``true`` and ``1`` are not strings, and never equal a label."""
+    return isinstance(values, list) and all(isinstance(value, str) for value in values)
 
 
 def selects(selector: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
     """Return whether a selector matches an object with these labels. An empty one matches all."""
     return all(labels.get(name) == value for name, value in selector.get("matchLabels", {}).items()) and all(
-        _OPERATORS[each["operator"]](labels.get(each["key"]), each.get("values") or ())
-        for each in selector.get("matchExpressions", ())
+        _OPERATORS[expression["operator"]](labels.get(expression["key"]), expression.get("values") or ())
+        for expression in selector.get("matchExpressions", ())
     )

@@ -42,38 +42,40 @@ def renew(kind: str, *, external: bool = False) -> Callable[[Handler], Handler]:
 
 
 def revoke(kind: str, *, external: bool = False) -> Callable[[Handler], Handler]:
-    """Declare the method that revokes what was issued under a lease of ``kind``. When the method returns, it must be
-    gone.
+    """Declare the method that revokes what was issued under a lease of ``kind``. It must be gone when the method
+    returns.
 
-    ``external``: the method has an effect outside the store. If its transaction conflicts with another, it is then
-    retried later, as after an error, and not at once. It may run twice for one lease, for example after a crash, so it
-    must not fail if the object is already gone.
+    ``external`` means that the method has an effect outside the store. If its transaction conflicts with another, it is
+    then retried later, as after an error, instead of immediately. It must be idempotent, because it may run twice for
+    one lease, for example after a crash.
     """
     return _mark("revoke", kind, external)
 
 
 def recover(kind: str) -> Callable[[Handler], Handler]:
-    """Declare the method that undoes or completes what a request announced under ``kind`` but did not store.
+    """Declare the method that undoes or completes the work of an unsettled intent of ``kind``.
 
-    The request failed, or the server died in the middle of it. The announced work may have happened completely, partly
-    or not at all. When the method returns, the matter is settled, and its own writes are committed. After an error it
-    is called again at growing intervals, so it must not fail if everything is already settled.
+    The request failed, or the server crashed during it, so the work may have happened completely, partly or not at all.
+    When the method returns, the intent is settled and the method's writes are committed. After an error it is retried
+    with backoff, so it must be idempotent.
     """
     return _mark("recover", kind, external=False)
 
 
-def _mark(what: str, kind: str, external: bool) -> Callable[[Handler], Handler]:
-    return marker("_leases", [(what, kind, external)], f"a {what} method")
+def _mark(action: str, kind: str, external: bool) -> Callable[[Handler], Handler]:
+    return marker("_leases", [(action, kind, external)], f"a {action} method")
 
 
 def kinds(methods: Mapping[str, Any], owner: str) -> dict[str, LeaseKind]:
-    """The kinds that marked methods declare. Raises TypeError if two methods claim the same kind."""
-    found: dict[str, LeaseKind] = {}
+    """Collect the lease kinds that decorated methods declare. Raises TypeError if two handle the same action and
+    kind.
+    """
+    lease_kinds: dict[str, LeaseKind] = {}
     for name, method in methods.items():
-        for what, kind, external in getattr(method, "__dict__", {}).get("_leases", ()):
-            known = found.get(kind, LeaseKind())
-            if getattr(known, what):
-                raise TypeError(f"{owner}: {name} and {getattr(known, what)} both {what} leases of kind {kind!r}")
-            names = {"renew": known.renew, "revoke": known.revoke, "recover": known.recover, what: name}
-            found[kind] = LeaseKind(**names, external=known.external or external)
-    return found
+        for action, kind, external in getattr(method, "__dict__", {}).get("_leases", ()):
+            current = lease_kinds.get(kind, LeaseKind())
+            if getattr(current, action):
+                raise TypeError(f"{owner}: {name} and {getattr(current, action)} both {action} leases of kind {kind!r}")
+            names = {"renew": current.renew, "revoke": current.revoke, "recover": current.recover, action: name}
+            lease_kinds[kind] = LeaseKind(**names, external=current.external or external)
+    return lease_kinds

@@ -1,7 +1,7 @@
-"""For the modules that use undocumented parts of a library, which any release may change.
+"""A guard for modules that use undocumented library internals, which any release may change.
 
-Each such module imports and tries the parts in a ``with needs(...)`` block when it is imported. A release that changed
-one of them is therefore refused when the program starts, and not noticed at the first request.
+Each such module imports and exercises them in a ``with needs(...)`` block at import time. An incompatible release is
+therefore rejected at startup, instead of failing at the first request.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from .errors import CaveauError
 
 @contextmanager
 def needs(library: str, part: str) -> Iterator[None]:
-    """Import and try ``part`` of ``library`` in this block. Raises CaveauError if that fails in any way.
+    """Wrap the code that imports and tests ``part`` of ``library``. Raises CaveauError if it fails in any way.
 
-    It takes no time if it succeeds, because the versions are only read for the message.
+    This costs nothing on success, because versions are looked up only for the error message.
     """
     try:
         yield
@@ -29,6 +29,6 @@ def needs(library: str, part: str) -> Iterator[None]:
 
 
 def _requirement(library: str) -> str:
-    """The releases that Caveau allows, as in ``pyproject.toml``."""
-    wanted = (each.partition(";")[0].strip() for each in requires("caveau") or ())
-    return next((each for each in wanted if each.startswith(library)), library)
+    """Return Caveau's version requirement for ``library``, as in ``pyproject.toml``."""
+    requirements = (requirement.partition(";")[0].strip() for requirement in requires("caveau") or ())
+    return next((requirement for requirement in requirements if requirement.startswith(library)), library)

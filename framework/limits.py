@@ -8,4 +8,5 @@ N = TypeVar("N", int, float)
 
 
 def lesser(*limits: N) -> N:
+    """Return the smallest nonzero limit, or 0 if all are unlimited."""
     return min(filter(None, limits)) if any(limits) else 0

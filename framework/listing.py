@@ -1,4 +1,4 @@
-"""Answers to LIST requests."""
+"""Helpers that build responses to LIST requests."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ async def listed(req: Request, folder: str, p: PageParams) -> dict[str, Any]:
 
 
 async def listed_whole(req: Request, folder: str, p: PageParams) -> dict[str, Any]:
-    """Like ``listed``, for names that can contain slashes: none is cut off at the first."""
+    """Like ``list_response``, but recursive, for names that can contain slashes."""
     names = sorted(key.removeprefix(folder) for key in await leaves(req.storage, folder))
-    found = existing([name for name in names if name > p.after])
-    return {"keys": found[: p.limit] if p.limit > 0 else found}
+    remaining = existing([name for name in names if name > p.after])
+    return {"keys": remaining[: p.limit] if p.limit > 0 else remaining}
 
 
 async def leaves(view: ReadView | Physical, prefix: str, limit: int = 0) -> list[str]:
-    """All keys under ``prefix`` at any depth, at most ``limit`` (0: all)."""
-    found: list[str] = []
+    """Return the keys under ``prefix`` recursively, at most ``limit`` of them unless that is 0."""
+    keys: list[str] = []
     folders = [prefix]
     while folders:
         folder = folders.pop()
@@ -32,7 +32,7 @@ async def leaves(view: ReadView | Physical, prefix: str, limit: int = 0) -> list
             if name.endswith("/"):
                 folders.append(folder + name)
             else:
-                found.append(folder + name)
-                if limit and len(found) >= limit:
-                    return found
-    return found
+                keys.append(folder + name)
+                if limit and len(keys) >= limit:
+                    return keys
+    return keys

@@ -1,4 +1,4 @@
-"""How much of the machine this process may use."""
+"""The memory and CPUs available to this process."""
 
 from __future__ import annotations
 
@@ -13,15 +13,17 @@ _GROUP_LIMITS = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory/
 
 
 def system_memory() -> int:
-    """The bytes of memory that this process may use: those of the machine, or less if a container or a resource limit
-    (``ulimit -d``, ``ulimit -v``) allows less."""
+    """Return the bytes of memory that this process may use.
+
+    That is the machine's memory, unless a container or a resource limit (``ulimit -d``, ``ulimit -v``) allows less.
+    """
     return min(_limits())
 
 
 def _limits() -> Iterator[int]:
     try:
         yield os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    except ValueError:  # not every Python for macOS knows the second
+    except ValueError:  # some Python builds for macOS lack SC_PHYS_PAGES
         import psutil
 
         yield psutil.virtual_memory().total
@@ -37,7 +39,7 @@ def _limits() -> Iterator[int]:
 
 
 def processors() -> float:
-    """The number of processors, taking the limit of a container into account (Linux, control groups v2)."""
+    """Return the number of usable CPUs, taking a container's quota into account (Linux, cgroups v2)."""
     count = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     try:
         quota, period = _QUOTA.read_text().split()

@@ -21,16 +21,17 @@ class Memo(Generic[T]):
         self._known: dict[str, tuple[bytes, T]] = {}
 
     def __call__(self, key: str, raw: bytes) -> T:
-        known = self._known.get(key)
-        if known is not None and known[0] is raw:
-            return known[1]
-        value = known[1] if known is not None and known[0] == raw else self._decode(key, raw)
-        self._keep(key, raw, value)  # the object of the store's cache, so that the bytes are in memory only once
+        cached = self._known.get(key)
+        if cached is not None and cached[0] is raw:
+            return cached[1]
+        value = cached[1] if cached is not None and cached[0] == raw else self._decode(key, raw)
+        self._keep(key, raw, value)  # share the store cache's object, so the bytes are in memory only once
         return value
 
     def knows(self, key: str, raw: bytes) -> bool:
-        known = self._known.get(key)
-        return known is not None and known[0] == raw
+        """Return whether the decoded value of ``raw`` is cached under ``key``."""
+        cached = self._known.get(key)
+        return cached is not None and cached[0] == raw
 
     def remember(self, key: str, raw: bytes, value: T) -> None:
         """Add a decoded value that the caller has just encoded as ``raw``. It need not be stored yet, because the

@@ -37,8 +37,10 @@ NOT_ASKED: Final = object()
 
 
 class Caller(Protocol):
-    """Somebody who asks the server to move or copy secrets. Whatever this involves is requested in their name, and
-    takes the same steps as a request from outside. All paths are relative to the mount."""
+    """A client on whose behalf an engine makes subrequests, for example to move or copy secrets.
+
+    Subrequests go through the same pipeline as external requests. All paths are relative to the mount.
+    """
 
     async def ask(
         self,
@@ -49,14 +51,13 @@ class Caller(Protocol):
         *,
         large: bool = False,
     ) -> Response:
-        """Make a request. ``handler``: what to do instead of the route's handler, if the request is allowed.
-        ``large``: see ``Request``.
+        """Make a subrequest. If it is allowed, ``handler`` runs instead of the route's. See ``Request`` for ``large``.
 
-        Raises PermissionDenied, and what the handler raises.
+        Raises PermissionDenied, or whatever the handler raises.
         """
 
     def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING) -> bool:
-        """Whether the policies allow a request, without making it."""
+        """Return whether the policies allow a request, without making it."""
 
 
 class Client(Protocol):
@@ -94,15 +95,15 @@ class Request:
     client: Client | None = None
     headers: Mapping[str, str] = NOTHING  # the headers that the mount passes through, in lower case
     remote_address: str = ""
-    # of the TLS client (DER): its own, whose key it has, then CAs that it has sent with it. Nobody has verified them.
+    # The TLS client's unverified chain in DER: its own certificate, whose key it holds, then the CAs that it sent.
     peer_certificates: tuple[bytes, ...] = ()
     body: bytes = b""  # unchanged, if its type is in AS_SENT; ``data`` is then empty
     existing: Any = NOT_ASKED  # the result of the route's ``exists`` method
-    large: bool = False  # whether ``data`` is so large that work on all of it must be done in steps
+    large: bool = False  # whether ``data`` is so large that it must be processed incrementally
 
     @property
     def peer_certificate(self) -> bytes | None:
-        """The TLS client's own certificate, as plugins asked for it before there was ``peer_certificates``."""
+        """The TLS client's leaf certificate. This is kept for plugins that predate ``peer_certificates``."""
         return self.peer_certificates[0] if self.peer_certificates else None
 
     @property
@@ -112,20 +113,20 @@ class Request:
 
     @property
     def client_disconnected(self) -> bool:
-        """Whether the client has closed its connection, so that nobody is waiting for the response."""
+        """Whether the client has closed its connection and is no longer waiting for the response."""
         return False
 
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
-        """Announce what the handler of an ``external`` route is about to create or change outside the store.
+        """Record an intent: what the handler of an ``external`` route is about to create or change outside the store.
 
-        The note is durable when this method returns, and is deleted in the transaction of the request. If the request
-        stores nothing, the ``@recover`` method of ``kind`` is called with the note. If there is none, the ``@revoke``
-        method is called with a lease that has ``details`` as ``internal``. ``details`` must be representable in JSON,
-        and is stored encrypted. Raises TypeError if the route is not ``external`` or the engine has neither method, and
-        Unavailable and StoreError.
+        The intent is durable when this method returns, and is deleted in the request's transaction. If that does not
+        commit, the ``@recover`` method of ``kind`` is called with the intent. Without one, the ``@revoke`` method is
+        called with a lease that has ``details`` as ``internal``. ``details`` must be JSON-serializable, and is stored
+        encrypted. Raises TypeError if the route is not ``external`` or the engine has neither method, and Unavailable
+        or StoreError if the intent cannot be stored.
 
-        No note is kept if there is no server, as in an engine's own tests. The same is true in ``@renew``, ``@revoke``
-        and ``@recover`` methods, which are called again until they succeed.
+        No intent is recorded without a server, as in an engine's unit tests, or in ``@renew``, ``@revoke`` and
+        ``@recover`` methods, which are retried until they succeed.
         """
 
     def notify(self, event_type: str, describe: Callable[[], Mapping[str, str]] = dict) -> None:
@@ -137,15 +138,18 @@ class Request:
         """
 
     def further(self) -> Caller:
-        """Requests to other paths of the mount in the name of the same client. A route that shows or changes what is
-        there makes them. Raises TypeError if there is no server, as in an engine's own tests."""
+        """Return a ``Caller`` for subrequests to other paths of the mount, on behalf of the same client.
+
+        A route must use it to read or change data at those paths. Raises TypeError if there is no server, as in an
+        engine's unit tests.
+        """
         raise TypeError("only a server can make further requests")
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Return the result of ``work``, which is not repeated if the handler runs again after a conflict.
+        """Return the result of ``work``, which is not repeated if the handler is retried after a conflict.
 
-        For questions to another server that it may answer only once, such as whether a one-time password is correct. A
-        handler can have one such question.
+        Use it for a call to another server that is not idempotent, such as verifying a one-time password. A handler can
+        make only one such call.
         """
         return await work()
 
@@ -155,15 +159,15 @@ class Lease:
     """A secret with a limited lifetime. Times are in seconds; 0 means the mount's default.
 
     A route that returns a lease must be marked ``writes``. If it has created something outside the store, it must also
-    be marked ``external``; if the response then cannot be stored, the secret is revoked at once. The core sets ``id``
-    and ``issue_time``.
+    be marked ``external``; if the response then cannot be stored, the secret is revoked immediately. The core sets
+    ``id`` and ``issue_time``.
     """
 
     kind: str  # selects the engine's ``@renew`` and ``@revoke`` methods
     ttl: int = 0
     max_ttl: int = 0
     renewable: bool = True
-    internal: Mapping[str, Any] = field(default_factory=dict)  # for them, in JSON. It is stored encrypted
+    internal: Mapping[str, Any] = field(default_factory=dict)  # JSON data for those methods, stored encrypted
     id: str = ""
     issue_time: float = 0.0  # seconds since the epoch; 0: not issued yet
     # set by a ``@renew`` method: the client receives its data and warnings. It is not stored
@@ -172,12 +176,12 @@ class Lease:
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """Work outside the store that a request has announced, but of which nothing was stored."""
+    """A write-ahead record of work outside the store. It is recovered if its request does not commit."""
 
     kind: str
     details: Mapping[str, Any]
     id: str = ""
-    time: float = 0.0  # when it was announced, in seconds since the epoch
+    time: float = 0.0  # when it was recorded, in seconds since the epoch
 
 
 @dataclass(slots=True)
@@ -241,7 +245,7 @@ class Response:
 
 
 def tidying(begun: bool) -> Response:
-    """The response to a request to tidy in the background. ``begun`` is False if tidying was already in progress."""
+    """Build the response to a request for a background tidy. ``begun`` is False if one was already in progress."""
     if not begun:
         return Response(warnings=["Tidy operation already in progress."])
     return Response(

@@ -25,7 +25,7 @@ Labels = tuple[tuple[str, str], ...]
 
 INTERVAL = 10.0
 """Length in seconds of the intervals over which current values are aggregated."""
-_KEPT = int(86_400 / INTERVAL)  # intervals without a new value, after which a series is dropped
+_KEPT = int(86_400 / INTERVAL)  # a series is dropped after this many intervals without a value
 _RECENT = 256  # number of values in an interval from which quantiles are calculated
 
 
@@ -67,7 +67,7 @@ class Summary:
 
 
 def quantile(ordered: Sequence[float], share: float) -> float:
-    """The value that a ``share`` of the values do not exceed; NaN if there are none."""
+    """Return the quantile ``share`` (0 to 1) of sorted values, or NaN if there are none."""
     return ordered[max(0, math.ceil(share * len(ordered)) - 1)] if ordered else math.nan
 
 
@@ -94,6 +94,7 @@ class Counter:
         return self.value - self._before if self.value >= self._before else self.value
 
     def turn(self) -> None:
+        """Close the current interval, and record its increase in ``last``."""
         self.last, self._before = self.current, self.value
         self.idle = 0 if self.last else self.idle + 1
 
@@ -149,11 +150,12 @@ class Timing:
 
     @property
     def lately(self) -> tuple[float, ...]:
-        """The values for calculating quantiles, from the last one to two intervals."""
+        """The samples for calculating quantiles, from the previous and the current interval."""
         self.fold()
         return (*self.last.recent, *self._recent)
 
     def turn(self) -> None:
+        """Close the current interval, and record its summary in ``last``."""
         self.last = self.current
         self.idle = 0 if self.last.count else self.idle + 1
         self._start = (self.count, self.total)
@@ -185,11 +187,11 @@ class Metrics:
     def timing(self, name: str, scale: float = 1000.0, /, **labels: str) -> Timing:
         """Return the timing with this name and labels, creating it if necessary."""
         key = _key(name, labels)
-        found = self._timings.get(key)
-        if found is None:
-            found = Timing(key, scale)
-            self.adopt(found)
-        return found
+        timing = self._timings.get(key)
+        if timing is None:
+            timing = Timing(key, scale)
+            self.adopt(timing)
+        return timing
 
     def adopt(self, timing: Timing) -> None:
         """Include a timing that was created elsewhere."""
@@ -237,8 +239,8 @@ class Metrics:
             for key, value in source():
                 counter = self._counter(key)
                 counter.value, counter.idle = value, 0
-        every: list[Counter | Timing] = [*self._counters.values(), *self._timings.values()]
-        for series in every:
+        all_series: list[Counter | Timing] = [*self._counters.values(), *self._timings.values()]
+        for series in all_series:
             series.turn()
             if series.idle == 0:
                 self._kept.add(series)
@@ -259,11 +261,11 @@ class Metrics:
         return list(self._timings.values())
 
     def _counter(self, key: Key) -> Counter:
-        found = self._counters.get(key)
-        if found is None:
-            found = self._counters[key] = Counter(key)
-            self._kept.add(found)
-        return found
+        counter = self._counters.get(key)
+        if counter is None:
+            counter = self._counters[key] = Counter(key)
+            self._kept.add(counter)
+        return counter
 
 
 def _key(name: str, labels: dict[str, str]) -> Key:

@@ -1,4 +1,4 @@
-"""Which names the name constraints of an issuer forbid (RFC 5280, section 4.2.1.10)."""
+"""Checks names against an issuer's name constraints (RFC 5280, section 4.2.1.10)."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from cryptography import x509
 
 
 def forbidden(names: Mapping[type[x509.GeneralName], Sequence[Any]], limits: x509.NameConstraints) -> list[Any]:
-    """Return those of the alternative names that ``limits`` do not allow. The names are sorted by their kind."""
-    found = []
+    """Return the alternative names that violate ``limits``. ``names`` groups them by type."""
+    violations = []
     for kind, values in names.items():
         permitted, excluded = (
-            [each.value for each in trees or () if isinstance(each, kind)]
+            [subtree.value for subtree in trees or () if isinstance(subtree, kind)]
             for trees in (limits.permitted_subtrees, limits.excluded_subtrees)
         )
         for value in values:
@@ -22,11 +22,12 @@ def forbidden(names: Mapping[type[x509.GeneralName], Sequence[Any]], limits: x50
             if (matches and not any(matches)) or any(
                 _matches(kind, value, limit) or (kind is x509.DNSName and _covers(value, limit)) for limit in excluded
             ):
-                found.append(value)
-    return found
+                violations.append(value)
+    return violations
 
 
 def _matches(kind: type[x509.GeneralName], value: Any, limit: Any) -> bool:
+    """Return whether a name of type ``kind`` is within the subtree ``limit``."""
     if kind is x509.IPAddress:
         return value in limit
     limit, name = limit.lower(), value.lower()
@@ -37,8 +38,8 @@ def _matches(kind: type[x509.GeneralName], value: Any, limit: Any) -> bool:
             name = urlsplit(name).hostname or ""
         except ValueError:  # such as http://[
             name = ""
-    below = limit if limit.startswith(".") or not limit else f".{limit}"
-    return name == limit or (name.endswith(below) and (kind is x509.DNSName or limit.startswith(".")))
+    suffix = limit if limit.startswith(".") or not limit else f".{limit}"
+    return name == limit or (name.endswith(suffix) and (kind is x509.DNSName or limit.startswith(".")))
 
 
 def _covers(name: str, host: str) -> bool:

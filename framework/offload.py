@@ -1,4 +1,4 @@
-"""Runs slow operations on keys in threads beside the event loop: OpenSSL releases the interpreter lock."""
+"""Runs slow key operations in threads, outside the event loop. OpenSSL releases the GIL."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ _MAKE = ThreadPoolExecutor(max(1, (os.cpu_count() or 1) - 1), "make keys")
 
 
 async def make(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Run ``work``, which takes seconds, and return its result. One processor always remains for other requests.
+    """Run key generation or other work that takes seconds, and return its result. One CPU is left for other requests.
 
-    These threads have the same priority as all others. With a low one, an RSA key takes nine times as long on a busy
-    machine, and clients give up."""
+    These threads have normal priority. With a low one, an RSA key takes nine times as long on a busy machine, and
+    clients time out.
+    """
     return await asyncio.get_running_loop().run_in_executor(_MAKE, partial(work, *args, **kwargs))
 
 
@@ -35,7 +36,7 @@ async def run_in_thread(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs)
 
 
 async def outside(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Run ``work``, which waits for a key outside the server, and return its result. It delays only other such work."""
+    """Run ``work``, which blocks on an external key, in a separate pool, and return its result."""
     return await asyncio.get_running_loop().run_in_executor(_WAIT, partial(work, *args, **kwargs))
 
 
@@ -43,18 +44,17 @@ Outcome = tuple[object, BaseException | None]
 
 
 class _Queue:
-    """The work of an event loop for ``run_in_thread``.
+    """An event loop's work queue for ``run_in_thread``.
 
-    Waking a thread takes the event loop half as long as verifying a signature. So a thread goes on until nothing is
-    waiting, with the help of another one if there is more to do, and results that are ready at the same time return
-    together.
+    Waking a thread costs the event loop half as much as verifying a signature. So a thread continues until the queue is
+    empty, starts another if there is a backlog, and results that are ready together are delivered in one batch.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._waiting: deque[tuple[asyncio.Future[Outcome], Callable[[], object]]] = deque()
         self._done: deque[tuple[asyncio.Future[Outcome], Outcome]] = deque()
-        self._returning = False  # whether _return has been scheduled
+        self._returning = False  # whether _deliver_results has been scheduled
 
     def add(self, work: Callable[[], object]) -> asyncio.Future[Outcome]:
         future: asyncio.Future[Outcome] = self._loop.create_future()
@@ -64,7 +64,7 @@ class _Queue:
         return future
 
     def _work(self) -> None:
-        """Work in a thread until nothing is waiting."""
+        """Process work in a thread until the queue is empty."""
         alone = True
         while True:
             try:
@@ -85,7 +85,8 @@ class _Queue:
                 self._loop.call_soon_threadsafe(self._return)
 
     def _return(self) -> None:
-        self._returning = False  # before reading _done, so that nothing added from now on is forgotten
+        """Resolve the futures of finished work, in the event loop."""
+        self._returning = False  # cleared first, so that no result added from now on is missed
         while self._done:
             future, outcome = self._done.popleft()
             if not future.done():  # it may have been cancelled

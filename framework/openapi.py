@@ -21,13 +21,13 @@ _LIST: Final = {"type": "object", "properties": {"keys": {"type": "array", "item
 def paths(
     engine: type[Engine], prefix: str, tag: str, only: str | None = None, names: Names | None = None
 ) -> dict[str, Any]:
-    """The OpenAPI path items of ``engine`` mounted at ``prefix`` (without a leading slash, with ``/`` at the end). The
-    path of a list ends in a slash, as in Vault's document.
+    """Return the OpenAPI path items of ``engine`` mounted at ``prefix``, which has a trailing but no leading slash.
 
-    ``only``: a path below the mount; return only the items that match it. ``names``: what its operations are called.
+    List paths end in a slash, as in Vault's document. If ``only`` is a path below the mount, only the items that match
+    it are returned. ``names`` supplies the operation IDs.
     """
     items: dict[str, Any] = {}
-    kind: Any = engine  # mypy takes a class for one of its instances, which cannot be hashed
+    kind: Any = engine  # mypy mistakes the class for an unhashable instance
     names, written = names or Names(), _written(kind)
     for route in engine.routes:
         if route.hidden or (only is not None and not route.regex.fullmatch(only)):
@@ -40,25 +40,25 @@ def paths(
             item |= {f"x-vault-{name}": True for name, applies in flags.items() if applies}
             operation = _add_operation(item, route, captured, tag)
             if "operationId" not in operation:
-                below, here = full[1 + len(prefix) :], written.get(shape_of(path), _NOTHING)
-                operation["operationId"] = names.of(route.op, below, alone=here.alone)
-                known = names.answers.get((route.op, shape_of(below)), {} if route.op != "read" else None)
-                if known is None:
-                    fields = here.shown(captured)
+                relative, written_fields = full[1 + len(prefix) :], written.get(shape_of(path), _NOTHING)
+                operation["operationId"] = names.of(route.op, relative, alone=written_fields.alone)
+                field_types = names.answers.get((route.op, shape_of(relative)), {} if route.op != "read" else None)
+                if field_types is None:
+                    fields = written_fields.shown(captured)
                 else:
-                    fields = {name: {"type": type_} for name, type_ in known.items()}
+                    fields = {name: {"type": type_} for name, type_ in field_types.items()}
                 _describe_answer(operation, route, fields)
     return items
 
 
 class _Written(NamedTuple):
-    """What is stored by writing to a path. ``alone``: whether nothing can be read or deleted there."""
+    """The fields that a write to a path stores. ``alone`` means that the path supports no other operation."""
 
     fields: Sequence[Spec] = ()
     alone: bool = False
 
     def shown(self, captured: Sequence[str]) -> dict[str, Any]:
-        """The schemas of the fields in an answer that shows what was stored. ``captured``: the parts of the path."""
+        """Return the schemas of these fields in a read response, without path parameters and sensitive fields."""
         fields = [spec for spec in self.fields if spec.name not in captured and not spec.field.sensitive]
         return {name: _answered(spec) for spec in fields for name in spec.keys}
 
@@ -68,22 +68,22 @@ _NOTHING: Final = _Written()
 
 @functools.cache
 def _written(engine: type[Engine]) -> dict[str, _Written]:
-    """What can be written, by the shapes of paths."""
+    """Return the writable fields of an engine, keyed by path shape."""
     routes: defaultdict[str, dict[str, Route]] = defaultdict(dict)
     for route in engine.routes:
         for path in route.openapi_paths():
             routes[shape_of(path)].setdefault(route.op, route)
-    found = {}
-    for shape, here in routes.items():
-        if (update := here.get("update")) is not None:
+    by_shape = {}
+    for shape, by_operation in routes.items():
+        if (update := by_operation.get("update")) is not None:
             stores = update.writes and not update.params.open
             fields = tuple(spec for spec in update.params.specs.values() if stores and spec.field.answered != "null")
-            found[shape] = _Written(fields, alone=len(here) == 1)
-    return found
+            by_shape[shape] = _Written(fields, alone=len(by_operation) == 1)
+    return by_shape
 
 
 def _describe_answer(operation: dict[str, Any], route: Route, fields: Mapping[str, Any]) -> None:
-    """Add what a successful answer has in ``data``: the names in a folder, or ``fields``."""
+    """Add the schema of a successful response to an operation: a key list, or an object with ``fields``."""
     if route.op in _FOLDERS:
         schema: dict[str, Any] = {"$ref": "#/components/schemas/StandardListResponse"}
     elif fields:
@@ -94,7 +94,7 @@ def _describe_answer(operation: dict[str, Any], route: Route, fields: Mapping[st
 
 
 def _answered(spec: Spec) -> dict[str, Any]:
-    """The schema of a field in an answer. Durations are in seconds there, and times in seconds or text."""
+    """Return the schema of a field in a response, where durations are seconds, and times are seconds or strings."""
     described = {"description": spec.field.doc}
     if spec.field.answered:
         return described if spec.field.answered == "any" else {"type": spec.field.answered, **described}
@@ -119,6 +119,7 @@ def _path_parameter(name: str, description: str, schema: Mapping[str, Any]) -> d
 
 
 def _add_operation(item: dict[str, Any], route: Route, captured: list[str], tag: str) -> dict[str, Any]:
+    """Add a route's operation to a path item, or merge it into the existing one, and return it."""
     method = METHODS[route.op]
     operation = item.get(method)
     if operation is None:
@@ -146,8 +147,8 @@ def _add_operation(item: dict[str, Any], route: Route, captured: list[str], tag:
     query = operation.setdefault("parameters", [])
     present = {parameter["name"] for parameter in query}
     extra = [
-        {"name": each.key, "in": "query", "schema": _schema(each), "description": each.field.doc}
-        for each in fields if not each.field.path
+        {"name": spec.key, "in": "query", "schema": _schema(spec), "description": spec.field.doc}
+        for spec in fields if not spec.field.path
     ]  # fmt: skip
     if route.op in _FOLDERS:
         flag = {"type": "string", "enum": ["true"]}
@@ -185,8 +186,7 @@ def _body_schema(fields: list[Spec]) -> dict[str, Any]:
 
 
 def _tell_apart(items: dict[str, Any]) -> None:
-    """Give each operation a unique id (OpenAPI 3.0.2, section 4.7.10): two mounts of the same engine have the same
-    ids."""
+    """Make operation IDs unique (OpenAPI 3.0.2, section 4.7.10), because two mounts of an engine share the same IDs."""
     seen: dict[str, int] = {}
     for _, item in sorted(items.items()):
         for method in [key for key in item if key in _METHODS]:
@@ -198,14 +198,14 @@ def _tell_apart(items: dict[str, Any]) -> None:
 
 
 def _named_types(items: dict[str, Any]) -> dict[str, Any]:
-    """Give each type of a request or an answer a name, which generated clients use, and return the types by name."""
+    """Replace request and response schemas with named references for generated clients, and return them by name."""
     types: dict[str, Any] = {}
     for item in items.values():
         for operation in [item[method] for method in _METHODS & item.keys()]:
-            answer = operation["responses"].get("200", {}).get("content", {})
+            response_content = operation["responses"].get("200", {}).get("content", {})
             for kind, content in (
                 ("Request", operation.get("requestBody", {}).get("content", {})),
-                ("Response", answer),
+                ("Response", response_content),
             ):
                 for media in content.values():
                     if "$ref" in media["schema"]:
@@ -216,24 +216,26 @@ def _named_types(items: dict[str, Any]) -> dict[str, Any]:
     return dict(sorted(types.items()))
 
 
-def included(own: Mapping[str, Any], prefix: str, kind: str) -> dict[str, Any]:
-    """The path items of an engine's own document, for a document about several mounts. ``prefix``: as for ``paths``.
-    ``kind``: the type of the engine, with which the names of its operations begin."""
-    types = own.get("components", {}).get("schemas", {})
+def included(engine_document: Mapping[str, Any], prefix: str, kind: str) -> dict[str, Any]:
+    """Return the path items of an engine's own document, adapted for a document that covers several mounts.
+
+    ``prefix`` is as for ``paths``. ``kind`` is the engine type, which is prefixed to the operation IDs.
+    """
+    types = engine_document.get("components", {}).get("schemas", {})
 
     def copy(value: Any) -> Any:
         if isinstance(value, dict):
             name = str(value.get("$ref", "")).rpartition("/")[2]
             if name in types and name != "StandardListResponse":
                 return types[name]
-            return {key: f"{kind}-{each}" if key == "operationId" else copy(each) for key, each in value.items()}
-        return [copy(each) for each in value] if isinstance(value, list) else value
+            return {key: f"{kind}-{child}" if key == "operationId" else copy(child) for key, child in value.items()}
+        return [copy(child) for child in value] if isinstance(value, list) else value
 
-    return {f"/{prefix}{path.lstrip('/')}": copy(item) for path, item in own.get("paths", {}).items()}
+    return {f"/{prefix}{path.lstrip('/')}": copy(item) for path, item in engine_document.get("paths", {}).items()}
 
 
 def document(items: dict[str, Any], version: str) -> dict[str, Any]:
-    """A complete OpenAPI document with these path items, which it changes."""
+    """Build a complete OpenAPI document from path items, which are modified in place."""
     _tell_apart(items)
     types = _named_types(items)
     return {

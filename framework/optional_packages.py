@@ -14,7 +14,9 @@ class MissingExtra(InvalidRequest):
 
 @contextmanager
 def extra(name: str, user: str) -> Iterator[None]:
-    """Wraps the imports of an extra's packages. ``user`` names the feature that needs them. Raises MissingExtra."""
+    """Wrap the imports of the extra ``name``, and raise MissingExtra if they fail. ``user`` is the feature that needs
+    it.
+    """
     try:
         yield
     except ImportError as error:

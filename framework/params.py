@@ -50,7 +50,7 @@ class Field:
     aliases: tuple[str, ...] = ()  # older names that are still accepted
     deprecated: bool = False
     path: bool = False  # only part of the path, never of a body, so that policies for paths apply to it
-    # the JSON type that it has in answers, if that does not follow from ``wire``; any: several, null: it is in none
+    # its JSON type in responses, if ``wire`` does not imply it; "any" for several, "null" if it is never returned
     answered: str = ""
     to_allow_all: Any = None  # the value of a limit that allows everything, if that is not its default
     # with ``path``, for the optional end of a path: a value in the body is appended to the path before authorization
@@ -80,7 +80,7 @@ class Spec:
         return (self.key, *self.field.aliases)
 
     def better(self, key: str, body: Mapping[str, Any]) -> bool:
-        """Whether a body that contains the field as ``key`` also contains it under a name with higher priority."""
+        """Return whether a body that has the field as ``key`` also has it under a name with higher priority."""
         return any(name in body for name in self.keys[: self.keys.index(key)])
 
     def parse(self, key: str, raw: Any) -> Any:
@@ -105,8 +105,9 @@ class Params:
     """Whether ``extra`` has the whole body, unparsed (KV v1). In such a body, a name that the path also captures is an
     ordinary field of the user."""
     refused: ClassVar[Mapping[str, str]] = {}
-    """Fields of Vault and OpenBao that restrict something and are missing here, with the reason. They must never be
-    ignored, and are only accepted without a value, as Terraform sends them."""
+    """Unsupported Vault and OpenBao fields that restrict something, each with the reason. Ignoring them would be
+    unsafe, so they are accepted only with an empty value, as Terraform sends them.
+    """
     null_resets: ClassVar[bool] = False  # whether null as a duration means zero, and not that the client sent none
     specs: ClassVar[dict[str, Spec]] = {}
     _known: ClassVar[dict[str, Spec]] = {}  # by every name that clients can use in a body
@@ -120,8 +121,8 @@ class Params:
     extra: ClassVar[Mapping[str, Any]] = {}
 
     def __init__(self, **values: Any) -> None:
-        if strange := values.keys() - self.specs.keys():
-            raise TypeError(f"{type(self).__name__} has no {', '.join(sorted(strange))}")
+        if unknown := values.keys() - self.specs.keys():
+            raise TypeError(f"{type(self).__name__} has no {', '.join(sorted(unknown))}")
         if missing := self._required - values.keys():
             raise TypeError(f"{type(self).__name__} needs {', '.join(sorted(missing))}")
         for name, factory in self._factories:
@@ -145,11 +146,11 @@ class Params:
 
     @classmethod
     def only(cls, *names: str) -> type[Self]:
-        """A class of parameters that has only these fields of this one."""
-        part: Any = type(cls.__name__, (cls,), {"__doc__": cls.__doc__})
-        part.specs = {name: cls.specs[name] for name in names}
-        part._index()
-        chosen: type[Self] = part
+        """Return a subclass that has only the named fields."""
+        subclass: Any = type(cls.__name__, (cls,), {"__doc__": cls.__doc__})
+        subclass.specs = {name: cls.specs[name] for name in names}
+        subclass._index()
+        chosen: type[Self] = subclass
         return chosen
 
     @classmethod
@@ -164,12 +165,12 @@ class Params:
 
     @classmethod
     def present_name(cls, name: str) -> str:
-        """The present name of a parameter that clients can also send under an older ``name``."""
+        """Return the current name of a parameter, given a ``name`` that may be an older alias."""
         return name if (spec := cls._known.get(name)) is None else spec.key
 
     @classmethod
     def split(cls, name: str, value: Any) -> Any:
-        """The items of a text with commas, if it means several values for this parameter; or else ``value``."""
+        """Split a comma-separated string if the parameter takes several values, or else return ``value`` unchanged."""
         spec = cls._known.get(name)
         if spec is None or not spec.wire.splits or not isinstance(value, str) or "," not in value:
             return value
@@ -188,14 +189,14 @@ class Params:
         for name, text in captures.items():
             spec = cls.specs[name]
             values[name] = text if spec.plain else spec.parse(name, text)
-        given: Iterable[str] = captures
+        provided: Iterable[str] = captures
         if body:
-            given = set(captures)
+            provided = set(captures)
             ignored: list[str] = []
             replaced: list[str] = []
             for key, raw in body.items():
-                known = cls._known.get(key)
-                if known is None:
+                field_spec = cls._known.get(key)
+                if field_spec is None:
                     if key in cls.refused:
                         if raw not in _NO_VALUES:
                             raise InvalidRequest(f"{key} is not supported: {cls.refused[key]}")
@@ -203,17 +204,19 @@ class Params:
                         ignored.append(key)
                     elif raw != captures.get(key):
                         replaced.append(key)
-                elif known.name in captures:
+                elif field_spec.name in captures:
                     if raw != captures.get(key, raw):
                         replaced.append(key)
-                elif raw is None and known.wire in _DURATIONS and not cls.null_resets:
-                    continue  # as in Vault: null does not end limits such as token_max_ttl
-                elif key == known.key or not known.better(key, body):
-                    values[known.name] = raw if known.plain and type(raw) is str else known.parse(key, raw)
-                    given.add(known.name)
-                elif known.wire is LIMITS and raw and known.key in body and not body[known.key]:
+                elif raw is None and field_spec.wire in _DURATIONS and not cls.null_resets:
+                    continue  # as in Vault, null does not clear limits such as token_max_ttl
+                elif key == field_spec.key or not field_spec.better(key, body):
+                    values[field_spec.name] = (
+                        raw if field_spec.plain and type(raw) is str else field_spec.parse(key, raw)
+                    )
+                    provided.add(field_spec.name)
+                elif field_spec.wire is LIMITS and raw and field_spec.key in body and not body[field_spec.key]:
                     raise InvalidRequest(
-                        f"{key} is an older name of {known.key}, which is empty: send only one of them"
+                        f"{key} is an older name of {field_spec.key}, which is empty: send only one of them"
                     )
             if cls.open:
                 values["extra"] = body
@@ -222,7 +225,7 @@ class Params:
         if not values.keys() >= cls._required:
             missing = next(name for name in cls.specs if name in cls._required and name not in values)
             raise InvalidRequest(f"missing {cls.specs[missing].key}")
-        values["given"] = frozenset(given)
+        values["given"] = frozenset(provided)
         self = cls.__new__(cls)
         self.__dict__ = values
         return self, warnings
@@ -230,19 +233,24 @@ class Params:
 
 @functools.cache
 def specs_of(record: Any) -> Mapping[str, Spec]:
-    """The fields of a frozen record that have a ``Field``. Others are not for clients. Raises TypeError."""
+    """Return the specs of a frozen record's fields that have a ``Field``. Other fields are hidden from clients.
+
+    Raises TypeError if a declaration is invalid.
+    """
     hints = {name: hint for base in reversed(record.__mro__) for name, hint in _hints(base).items()}
     specs = {}
-    for each in dataclasses.fields(record):
-        if any(isinstance(meta, Field) for meta in typing.get_args(hints[each.name])):
-            spec = specs[each.name] = _spec(record, each.name, hints[each.name], each)
-            if spec.field.sensitive and each.repr:
-                raise TypeError(f"{record.__name__}.{each.name} is sensitive: declare it with field(repr=False)")
+    for record_field in dataclasses.fields(record):
+        if any(isinstance(meta, Field) for meta in typing.get_args(hints[record_field.name])):
+            spec = specs[record_field.name] = _spec(record, record_field.name, hints[record_field.name], record_field)
+            if spec.field.sensitive and record_field.repr:
+                raise TypeError(
+                    f"{record.__name__}.{record_field.name} is sensitive: declare it with field(repr=False)"
+                )
     return specs
 
 
 def _hints(cls: type[Any]) -> Mapping[str, Any]:
-    """The annotations of the class itself."""
+    """Return the annotations of the class itself, without inherited ones."""
     return inspect.get_annotations(cls, locals={}, eval_str=True)  # a third of the time of typing.get_type_hints
 
 
@@ -265,11 +273,16 @@ def _spec(cls: type[Any], name: str, hint: Any, default: Any) -> Spec:
 
 
 def _complaints(ignored: list[str], replaced: list[str]) -> list[str]:
-    complaints = {
+    """Format the warnings about parameters that were ignored or overridden by the path."""
+    names_by_message = {
         "ignored these unrecognized parameters": ignored,
         "replaced the value of these parameters with the values captured from the endpoint's path": replaced,
     }
-    return [f"Endpoint {what}: [{' '.join(sorted(names))}]" for what, names in complaints.items() if names]
+    return [
+        f"Endpoint {description}: [{' '.join(sorted(names))}]"
+        for description, names in names_by_message.items()
+        if names
+    ]
 
 
 class PageParams(Params):

@@ -9,7 +9,7 @@ from .routes import Route
 
 
 def mount_help(engine: type[Engine]) -> str:
-    """Help for the mount itself: its description and its paths."""
+    """Return the help for the mount itself: its description and its paths."""
     first: dict[str, Route] = {}
     for route in sorted(engine.routes, key=lambda r: r.template):
         if not route.hidden:
@@ -22,7 +22,7 @@ def mount_help(engine: type[Engine]) -> str:
 
 
 def path_help(engine: type[Engine], path: str) -> str | None:
-    """Help for one path below the mount; None if the engine has no such path."""
+    """Return the help for one path below the mount, or None if the engine has no such path."""
     matching = [r for r in engine.routes if r.regex.fullmatch(path)]
     if not matching:
         return None

@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 from .errors import NotSet
 
 FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-"""It has the token of the pod's service account and the CA certificate of the API server."""
+"""The directory with the pod's service account token and the API server's CA certificate."""
 _LOGIN_PATHS = ("", "/", "/.well-known/openid-configuration", "/openid/v1/jwks")
 
 
 async def pod_file(name: str) -> str:
-    """Return the contents of a file, which are empty outside a cluster."""
+    """Read a file from the service account directory. Returns an empty string outside a cluster."""
     try:
         return await asyncio.to_thread((FOLDER / name).read_text)
     except (OSError, UnicodeDecodeError):
@@ -32,18 +32,16 @@ def api_address() -> str:
 
 
 def may_send_pod_token(url: str, *, allowed: bool) -> bool:
-    """Return whether the token of this pod may be sent to an API server at ``url``, which has proved with its
-    certificate that it belongs to the pod's cluster.
+    """Return whether the pod's token may be sent to ``url``, whose certificate is from the pod's cluster.
 
-    With this token, auth/kubernetes only lets others prove who they are. Every mount of it may use the token, but
-    outside the root namespace only for the address that the pod itself knows: other machines there may have such
-    certificates, too. The URL must not select another resource of the API server either. ``allowed``:
-    ``Context.server_credentials``.
+    The Kubernetes auth method uses the token only to verify other identities, so every mount of it may do so. Unless
+    ``allowed`` (``Context.server_credentials``) is set, the URL must be the pod's own API server address, because other
+    machines in the cluster may have such certificates too. It also must not select another API resource.
     """
     host, port = (os.environ.get(f"KUBERNETES_SERVICE_{name}", "") for name in ("HOST", "PORT"))
-    own = {f"[{host}]" if ":" in host else host} if host else set()
-    own |= {f"{each}:{port}" for each in own}
-    own |= {f"kubernetes{domain}" for domain in ("", ".default", ".default.svc", ".default.svc.cluster.local")}
+    local_hosts = {f"[{host}]" if ":" in host else host} if host else set()
+    local_hosts |= {f"{hostname}:{port}" for hostname in local_hosts}
+    local_hosts |= {f"kubernetes{domain}" for domain in ("", ".default", ".default.svc", ".default.svc.cluster.local")}
     parts = urlsplit(url)
-    is_own = parts.netloc.lower().removesuffix(":443") in own and parts.path in _LOGIN_PATHS
-    return url.startswith("https://") and (allowed or is_own)
+    is_local = parts.netloc.lower().removesuffix(":443") in local_hosts and parts.path in _LOGIN_PATHS
+    return url.startswith("https://") and (allowed or is_local)

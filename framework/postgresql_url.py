@@ -1,10 +1,10 @@
-"""Connection strings, with the parameters of libpq: https://www.postgresql.org/docs/current/libpq-connect.html
+"""PostgreSQL connection strings, with libpq's parameters: https://www.postgresql.org/docs/current/libpq-connect.html
 
-They are URLs, or keywords and values: ``host=db user=app password=secret dbname=shop``.
-No library here reads both: asyncpg and SQLAlchemy refuse keywords and values, and SQLAlchemy also a port for each host.
+They are URLs, or keyword/value strings such as ``host=db user=app password=secret dbname=shop``. No available library
+parses both: asyncpg and SQLAlchemy reject the second form, and SQLAlchemy also rejects a port per host.
 
 asyncpg knows the parameters for hosts, users and TLS. It sends all others to the server as settings, and the server
-refuses a connection with an unknown setting. This module therefore removes the parameters that libpq does not send
+rejects a connection with an unknown setting. This module therefore removes the parameters that libpq does not send
 either.
 """
 
@@ -39,9 +39,10 @@ _NUMBERS = {
     "keepalives_count": 3,
     "tcp_user_timeout": 10_000,  # milliseconds
 }
-"""The defaults for parameters that are not in the URL. If the other side loses its power or its network, this is
-noticed after about ten seconds. An idle connection notices it by the keepalives. While data waits to be acknowledged,
-Linux sends no keepalives, and ``tcp_user_timeout`` applies."""
+"""The defaults of the numeric parameters. With them, a peer that loses power or network is detected in about ten
+seconds: by keepalives on an idle connection, and by ``tcp_user_timeout`` while data is unacknowledged, because Linux
+sends no keepalives then.
+"""
 _OPTIONS = {"keepalives_idle": "TCP_KEEPIDLE", "keepalives_interval": "TCP_KEEPINTVL",
             "keepalives_count": "TCP_KEEPCNT", "tcp_user_timeout": "TCP_USER_TIMEOUT"}  # fmt: skip
 _FILES = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
@@ -64,24 +65,29 @@ _KEYWORD = re.compile(
     r"\s*(\w+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'(?!\S)|((?:[^'\s\\]|\\.)(?:[^\s\\]|\\.)*|(?!\S)))", re.DOTALL
 )
 VERIFIED = ("verify-ca", "verify-full")
-"""The values of ``sslmode`` that ask for a certificate of a trusted CA."""
+"""The values of ``sslmode`` that require a certificate from a trusted CA."""
 _AUTHORITIES = (
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 )
-"""Where systems have their CA certificates in one file: Debian, Red Hat, SUSE and Alpine. OpenSSL may only know their
-directory, and asyncpg needs a file."""
+"""The system CA bundles of Debian, Red Hat, SUSE and Alpine. OpenSSL may know only a directory, but asyncpg needs a
+file.
+"""
 NO_HOST = "local socket"
 """The ``host`` of a connection string without one: the environment of the server then decides."""
 
 
 class Url:
+    """A parsed and validated PostgreSQL connection string."""
+
     def __init__(self, text: str, values: Mapping[str, str] = NOTHING, files: ServerFiles | None = None) -> None:
-        """``values``: what replaces placeholders, such as ``{{password}}``. ``files``: those that the URL may name, if
-        it does not come from the server's own configuration. Raises InvalidRequest, whose message never contains the
-        password."""
+        """Parse ``text``, filling placeholders such as ``{{password}}`` from ``values``.
+
+        ``files`` restricts the files that it may name, unless it comes from the server's own configuration. Raises
+        InvalidRequest if it is invalid. The message never contains the password.
+        """
         text = _as_url(text, values)
         try:
             parts = urlsplit(text)
@@ -93,30 +99,30 @@ class Url:
         # After a "#", asyncpg would ignore the parameters that are checked here, and use the server's defaults instead.
         base = base.partition("#")[0]
         try:
-            given = dict(parse_qsl(query, strict_parsing=bool(query)))
+            params = dict(parse_qsl(query, strict_parsing=bool(query)))
         except ValueError:
             raise _wrong("the part after the ? must consist of NAME=VALUE pairs, separated by &") from None
-        self.host = parts.netloc.rpartition("@")[2] or given.get("host", NO_HOST)
-        self.user = unquote(parts.username or "") or given.get("user", "")
-        self.password = unquote(parts.password or "") or given.get("password", "")
-        self._numbers = {name: _number(name, given.pop(name, default)) for name, default in _NUMBERS.items()}
-        fallback = given.pop("fallback_application_name", "caveau")
+        self.host = parts.netloc.rpartition("@")[2] or params.get("host", NO_HOST)
+        self.user = unquote(parts.username or "") or params.get("user", "")
+        self.password = unquote(parts.password or "") or params.get("password", "")
+        self._numbers = {name: _number(name, params.pop(name, default)) for name, default in _NUMBERS.items()}
+        fallback = params.pop("fallback_application_name", "caveau")
         self._settings = {
-            "application_name": given.pop("application_name", fallback),
+            "application_name": params.pop("application_name", fallback),
             "standard_conforming_strings": "on",  # otherwise, a backslash would have a meaning in quoted values
         }
         if files is not None:
-            _check_files(parts.netloc, given, files)
+            _check_files(parts.netloc, params, files)
         self._files = files
-        self._as_nobody = files is not None and not files.all and "sslcert" not in given
-        _check(given)
-        self.sslmode, self.sslrootcert = given.get("sslmode", "prefer"), given.get("sslrootcert", "")
-        self._sslcrl = given.get("sslcrl", "")
-        self._text = f"{base}?{urlencode(given)}" if given else base
+        self._as_nobody = files is not None and not files.all and "sslcert" not in params
+        _check(params)
+        self.sslmode, self.sslrootcert = params.get("sslmode", "prefer"), params.get("sslrootcert", "")
+        self._sslcrl = params.get("sslcrl", "")
+        self._text = f"{base}?{urlencode(params)}" if params else base
 
     @property
     def session(self) -> dict[str, str]:
-        """Session settings that let the database notice when this side is gone, as ``_OPTIONS`` does for this side."""
+        """Session settings that let the database detect a dead client, mirroring the client's socket options."""
         return {f"tcp_{name.removeprefix('tcp_')}": str(self._numbers[name]) for name in _OPTIONS}
 
     async def connect(self, **options: Any) -> asyncpg.Connection:
@@ -142,11 +148,12 @@ class Url:
             raise _wrong(str(error)) from None
 
     def _bare(self, context: ssl.SSLContext) -> ssl.SSLContext:
-        bare = without_certificate(context, self.sslrootcert)
+        """Return a copy of asyncpg's TLS context without a client certificate."""
+        anonymous = without_certificate(context, self.sslrootcert)
         if self._sslcrl:
-            bare.load_verify_locations(self._sslcrl)
-            bare.verify_flags |= ssl.VERIFY_CRL_CHECK_CHAIN
-        return bare
+            anonymous.load_verify_locations(self._sslcrl)
+            anonymous.verify_flags |= ssl.VERIFY_CRL_CHECK_CHAIN
+        return anonymous
 
     def _prepare(self, connection: socket.socket) -> None:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, min(self._numbers["keepalives"], 1))
@@ -156,11 +163,11 @@ class Url:
 
 
 class _Loop:
-    """The running event loop, which passes the socket of each new connection to ``prepare``. asyncpg gives no other
-    access to it.
+    """A proxy for the running event loop, which is the only way to reach asyncpg's sockets.
 
-    ``change`` returns the context for TLS to use instead of asyncpg's, which shows the certificate in the server's home
-    directory or environment. ``files`` restricts the Unix sockets, however asyncpg has arrived at their paths.
+    ``prepare`` receives the socket of each new connection. ``replace_context`` replaces asyncpg's TLS context, which
+    would present the certificate from the server's home directory or environment. ``files`` restricts Unix socket
+    paths, however asyncpg derived them.
     """
 
     def __init__(
@@ -204,70 +211,70 @@ def _as_url(text: str, values: Mapping[str, str]) -> str:
 
     def filled(template: str, encode: Callable[[str], str] = str) -> str:
         return re.sub(
-            r"\{\{(\w+)\}\}", lambda found: encode(values[found[1]]) if found[1] in values else found[0], template
+            r"\{\{(\w+)\}\}", lambda match: encode(values[match[1]]) if match[1] in values else match[0], template
         )
 
     if "://" in text.partition("=")[0] or "=" not in text:
         return filled(text, lambda value: quote(value, safe=""))
-    given, place = {}, 0
-    while text[place:].strip():
-        found = _KEYWORD.match(text, place)
-        if found is None:
+    params, position = {}, 0
+    while text[position:].strip():
+        match = _KEYWORD.match(text, position)
+        if match is None:
             raise _wrong("must consist of NAME=VALUE pairs, separated by spaces; values with spaces need quotes: 'a b'")
-        given[found[1]] = filled(re.sub(r"\\(.)", r"\1", found[2] or found[3] or "", flags=re.DOTALL))
-        place = found.end()
-    if "," not in given.get("port", ","):  # one port for all hosts
-        given["port"] = ",".join([given["port"]] * (given.get("host", "").count(",") + 1))
-    return "postgres://?" + urlencode({name: value for name, value in given.items() if value})
+        params[match[1]] = filled(re.sub(r"\\(.)", r"\1", match[2] or match[3] or "", flags=re.DOTALL))
+        position = match.end()
+    if "," not in params.get("port", ","):  # one port for all hosts
+        params["port"] = ",".join([params["port"]] * (params.get("host", "").count(",") + 1))
+    return "postgres://?" + urlencode({name: value for name, value in params.items() if value})
 
 
-def _check_files(address: str, given: dict[str, str], files: ServerFiles) -> None:
+def _check_files(address: str, params: dict[str, str], files: ServerFiles) -> None:
     """Raise InvalidRequest if the parameters name something on the server that a mount may not use."""
     address = address.partition("@")[2] or address  # as asyncpg reads it
-    hosts = f"{unquote(address)},{given.get('host', '')}".split(",")
+    hosts = f"{unquote(address)},{params.get('host', '')}".split(",")
     # asyncpg removes the brackets of an IPv6 address before it decides whether a host is a socket.
     hosts = [host[1:].partition("]")[0] if host.startswith("[") else host for host in hosts]
     paths = [host for host in hosts if host.startswith("/")]
-    paths += [given[name] for name in ("passfile", "service") if name in given]
-    files.check_url(paths, {name: given[name] for name in _FILES if given.get(name) and given[name] != "system"})
-    if "sslcert" in given and not files.all:  # otherwise, the key could come from the server's home directory
-        given.setdefault("sslkey", given["sslcert"])
+    paths += [params[name] for name in ("passfile", "service") if name in params]
+    files.check_url(paths, {name: params[name] for name in _FILES if params.get(name) and params[name] != "system"})
+    if "sslcert" in params and not files.all:  # otherwise, the key could come from the server's home directory
+        params.setdefault("sslkey", params["sslcert"])
 
 
-def _check(given: dict[str, str]) -> None:
-    """Remove the parameters that asyncpg does not know. Raises InvalidRequest."""
-    if given.get("channel_binding") == "require":  # a checked certificate protects from others in between just as well
-        del given["channel_binding"]
-        given["sslmode"] = "verify-full"
+def _check(params: dict[str, str]) -> None:
+    """Validate ``params`` and translate them in place to what asyncpg understands. Raises InvalidRequest if invalid."""
+    if params.get("channel_binding") == "require":  # verify-full also prevents man-in-the-middle attacks
+        del params["channel_binding"]
+        params["sslmode"] = "verify-full"
     for name, harmless in _NOT_SUPPORTED.items():
-        if name in given and given.pop(name) not in harmless:
+        if name in params and params.pop(name) not in harmless:
             hint = f", only {' and '.join(harmless)}" if harmless else ""
             raise _wrong(f"{name} is not supported{hint}")
-    for name in sorted(_WITHOUT_EFFECT & given.keys()):
-        del given[name]
+    for name in sorted(_WITHOUT_EFFECT & params.keys()):
+        del params[name]
         _log.info("%s in the connection_url has no effect", name)
-    if given.pop("ssl", "") == "true":  # as in Java
-        given.setdefault("sslmode", "require")
-    if given.get("sslmode") in VERIFIED and not os.path.exists(os.path.expanduser("~/.postgresql/root.crt")):
-        given.setdefault("sslrootcert", "system")  # libpq would refuse this, but Go's clients accept it
-    if given.get("sslrootcert") == "system":
+    if params.pop("ssl", "") == "true":  # as in Java
+        params.setdefault("sslmode", "require")
+    if params.get("sslmode") in VERIFIED and not os.path.exists(os.path.expanduser("~/.postgresql/root.crt")):
+        params.setdefault("sslrootcert", "system")  # libpq would reject this, but Go's clients accept it
+    if params.get("sslrootcert") == "system":
         files = (ssl.get_default_verify_paths().cafile, *_AUTHORITIES)
-        given["sslrootcert"] = next((file for file in files if file and os.path.exists(file)), "system")
-        given.setdefault("sslmode", "verify-full")
+        params["sslrootcert"] = next((file for file in files if file and os.path.exists(file)), "system")
+        params.setdefault("sslmode", "verify-full")
     for name in _FILES:
-        if name in given:
+        if name in params:
             try:
-                Path(given[name]).open("rb").close()
+                Path(params[name]).open("rb").close()
             except OSError as error:
-                raise _wrong(f"{name}: {given[name]} cannot be read: {error.strerror}") from None
+                raise _wrong(f"{name}: {params[name]} cannot be read: {error.strerror}") from None
 
 
-def _number(name: str, given: str | int) -> int:
-    text = str(given)
+def _number(name: str, value: str | int) -> int:
+    text = str(value)
     if not text.isascii() or not text.isdigit() or len(text) > 9:
         raise _wrong(f"{name} must be a number, not {text!r}")
     return int(text)
 
 
-def _wrong(what: str) -> InvalidRequest:
-    return InvalidRequest(f"connection_url: {what}")
+def _wrong(reason: str) -> InvalidRequest:
+    return InvalidRequest(f"connection_url: {reason}")

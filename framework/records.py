@@ -1,11 +1,10 @@
-"""Dataclasses that are fast to define. With the standard ones, defining a hundred classes took a quarter of the
-server's start.
+"""Dataclasses that are fast to define. With the standard ones, defining a hundred classes took a quarter of startup.
 
 The standard library generates and compiles six methods for each class. This module generates only ``__init__``; the
-other methods are shared by all classes and look at the fields.
+other methods are shared by all classes and inspect the fields.
 
-Frozen instances can be changed at run time: to prevent it makes creating one take three times as long. The tests do
-prevent it, with the environment variable ``CAVEAU_FREEZE``, and mypy finds what they miss.
+``frozen`` is not enforced at run time, because that triples the cost of creating an instance. The tests enforce it with
+the environment variable ``CAVEAU_FREEZE``, and mypy finds what they miss.
 """
 
 from __future__ import annotations
@@ -26,24 +25,26 @@ else:
         """Like ``dataclasses.dataclass``."""
 
         def make(cls):
-            own = cls.__dict__
+            namespace = cls.__dict__
             cls.__doc__ = cls.__doc__ or cls.__name__  # otherwise it is generated from the signature, which takes long
             frozen_now = frozen and _FREEZES
-            made = dataclasses.dataclass(cls, eq=False, repr=False, match_args=False, frozen=frozen_now, **options)
-            if "__repr__" not in own:
-                made.__repr__ = _repr
-            if eq and "__eq__" not in own:
-                made.__eq__ = _equal
-                if "__hash__" not in own or own["__hash__"] is None:
-                    made.__hash__ = _hash if frozen else None
-            return made
+            record_class = dataclasses.dataclass(
+                cls, eq=False, repr=False, match_args=False, frozen=frozen_now, **options
+            )
+            if "__repr__" not in namespace:
+                record_class.__repr__ = _repr
+            if eq and "__eq__" not in namespace:
+                record_class.__eq__ = _equal
+                if "__hash__" not in namespace or namespace["__hash__"] is None:
+                    record_class.__hash__ = _hash if frozen else None
+            return record_class
 
         return make if cls is None else make(cls)
 
 
 @cache
 def _getter(cls: Any) -> Callable[[Any], Any]:
-    """The function that returns the values that are compared."""
+    """Return a function that extracts the compared fields of an instance."""
     names = [field.name for field in dataclasses.fields(cls) if field.compare]
     return attrgetter(*names) if names else lambda _: ()
 
@@ -60,5 +61,5 @@ def _hash(self: Any) -> int:
 
 
 def _repr(self: Any) -> str:
-    shown = (f"{field.name}={getattr(self, field.name)!r}" for field in dataclasses.fields(self) if field.repr)
-    return f"{type(self).__qualname__}({', '.join(shown)})"
+    parts = (f"{field.name}={getattr(self, field.name)!r}" for field in dataclasses.fields(self) if field.repr)
+    return f"{type(self).__qualname__}({', '.join(parts)})"

@@ -1,4 +1,4 @@
-"""When to repeat a request that another service refuses because it gets too many."""
+"""Retry policies for requests to other services."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 TIMEOUT, _TOO_MANY, _UNAVAILABLE = 408, 429, 503
 FAULTS = frozenset({500, 502, 503, 504})
-"""Answers of clouds that have a fault for a moment."""
+"""The statuses of transient server errors in cloud APIs."""
 
 _AWS_BUSY = (
     b"Throttl", b"RequestLimitExceeded", b"TooManyRequests", b"SlowDown", b"PriorRequestNotComplete", b"RequestTimeout",
@@ -20,12 +20,16 @@ _AWS_MISSING = (b"NoSuchEntity", b"InvalidInstanceID.NotFound")
 
 
 class Retries:
-    """The repetitions of one request. For how to use them, see ``BaseHttpClient.request``."""
+    """The retry policy and state of one request. By default, it retries rate-limited requests with exponential backoff.
+
+    See ``BaseHttpClient.request`` for how it is used.
+    """
 
     def __init__(self, seconds: float, most: int = 6, first: float = 0.25, longest: float = 8.0) -> None:
-        """``seconds``: all attempts together take no longer, because users are waiting. ``most``: how many repetitions
-        there are at most. ``first``: seconds before the first one, unless the service says when to come back. Each
-        further pause is twice as long, up to ``longest``."""
+        """``seconds`` is the timeout for all attempts together, and ``most`` the maximum number of retries.
+
+        The backoff starts at ``first`` seconds and doubles up to ``longest``, unless the service sends ``Retry-After``.
+        """
         self._most, self._first, self._longest = most, first, longest
         self._end = self._now() + seconds
         self._done = 0
@@ -36,18 +40,20 @@ class Retries:
 
     @property
     def left(self) -> float:
-        """The time that is left for an attempt, in seconds."""
+        """The seconds remaining until the overall timeout."""
         return max(self._end - self._now(), 0.0)
 
     def is_temporary(self, status: int, body: bytes) -> bool:
-        """Return whether the same request may succeed a moment later. ``status``: 0 if there was no answer. Services
-        that say this in other ways have a subclass."""
+        """Return whether a retry may succeed. ``status`` is 0 if there was no response.
+
+        Subclasses override this for services that signal transient errors differently.
+        """
         return status == _TOO_MANY
 
     def pause(self, status: int, retry_after: str = "", body: bytes = b"") -> float | None:
-        """Return how many seconds to wait before the next attempt, or None if the answer has to be used.
+        """Return the seconds to wait before the next attempt, or None if the request must not be retried.
 
-        ``retry_after``: the header of the answer (RFC 9110, section 10.2.3).
+        ``retry_after`` is the response's ``Retry-After`` header (RFC 9110, section 10.2.3).
         """
         if (
             not (self.is_temporary(status, body) or (status == _UNAVAILABLE and retry_after))
@@ -57,23 +63,25 @@ class Retries:
         wait = _seconds(retry_after)
         if wait is None:
             wait = min(self._first * 2**self._done, self._longest)
-            wait *= 1 - randbelow(500) / 1000  # otherwise all who were refused would come back together
+            wait *= 1 - randbelow(500) / 1000  # jitter, so that clients do not all retry together
         self._done += 1
         return wait if wait < self.left else None
 
 
 class ApiRetries(Retries):
-    """The repetitions that Azure and Google recommend (learn.microsoft.com/azure/architecture/best-practices/
-    retry-service-specific, cloud.google.com/storage/docs/retry-strategy).
+    """The retry policy that Azure and Google recommend. Some Google services signal rate limiting with 403.
 
-    Some services of Google answer 403 if they get too many requests.
+    See learn.microsoft.com/azure/architecture/best-practices/retry-service-specific and
+    cloud.google.com/storage/docs/retry-strategy.
     """
 
     def __init__(
         self, seconds: float, *, repeatable: bool = True, temporary: Collection[bytes] = (), **pauses: Any
     ) -> None:
-        """``repeatable``: whether the request may be sent again if nobody knows whether it has had an effect.
-        ``temporary``: codes in the answers to requests that have had none, and may succeed a moment later."""
+        """``repeatable`` is whether the request is idempotent, and so may be retried when its outcome is unknown.
+
+        ``temporary`` lists error codes which mean that the request had no effect and may succeed shortly.
+        """
         super().__init__(seconds, **pauses)
         self._repeatable, self._temporary = repeatable, (b"ateLimitExceeded", *temporary)
 
@@ -84,17 +92,20 @@ class ApiRetries(Retries):
 
 
 class AwsRetries(ApiRetries):
-    """Those that AWS recommends (docs.aws.amazon.com/sdkref/latest/guide/feature-retry-behavior.html). It may not know
-    users, roles and instances yet that were created a moment ago (docs.aws.amazon.com/ec2/latest/devguide/
-    eventual-consistency.html)."""
+    """The retry policy that AWS recommends, which also allows for eventual consistency of new users, roles and
+    instances.
 
-    def __init__(self, seconds: float, *, awaits_new: bool = True, **more: Any) -> None:
-        """``awaits_new``: whether something that is missing may have just been created."""
-        super().__init__(seconds, temporary=_AWS_BUSY + (_AWS_MISSING if awaits_new else ()), **more)
+    See docs.aws.amazon.com/sdkref/latest/guide/feature-retry-behavior.html and
+    docs.aws.amazon.com/ec2/latest/devguide/eventual-consistency.html.
+    """
+
+    def __init__(self, seconds: float, *, awaits_new: bool = True, **options: Any) -> None:
+        """``awaits_new`` also retries "not found" errors, because the object may have just been created."""
+        super().__init__(seconds, temporary=_AWS_BUSY + (_AWS_MISSING if awaits_new else ()), **options)
 
 
 def _seconds(retry_after: str) -> float | None:
-    """Return the number of seconds from now in a ``Retry-After`` header; None if it has none."""
+    """Parse a ``Retry-After`` header into seconds from now, or return None if it is empty or invalid."""
     text = retry_after.strip()
     if text.isascii() and text.isdigit():
         return float(text)

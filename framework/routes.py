@@ -61,25 +61,31 @@ class Declaration:
     hidden: bool = False  # not in the OpenAPI document
     login: str = ""  # name of the field that identifies the user. InvalidCredentials counts towards the user's lockout
     node: str = ""
-    """Which node of a cluster answers: ``any`` that has the data, ``this``, which has received the request, or the
-    ``active`` one. Empty: ``any``, if the route has no effects; in ``sys/`` the active one."""
+    """Which node of a cluster handles the request: ``any`` node that has the data, ``this`` node, which received it, or
+    the ``active`` one. Empty means ``any`` for a route without side effects, and the active node in ``sys/``.
+    """
     setting: str = ""
-    """Name of the setting with which a listener disables the route (``disable_...``), or answers it without a token
-    (``unauthenticated_...``)."""
+    """The listener setting that disables the route (``disable_...``), or serves it without a token
+    (``unauthenticated_...``).
+    """
     by_shares: str = ""
-    """Name of the operation of the seal that key shares authorize instead of a token. The configuration can require a
-    token for it too."""
+    """The seal operation that key shares authorize instead of a token. The configuration can require a token as
+    well.
+    """
     streams: bool = False  # the body arrives as a stream of any type, without limits for its size and duration
     in_namespaces: bool = False
-    """``sys/`` also has the route outside the root namespace. There it must not change anything that belongs to others,
-    or show their secrets. Other engines are the same in every namespace."""
+    """Whether a ``sys/`` route also exists outside the root namespace, where it must not change or reveal other
+    namespaces' data. Other engines are the same in every namespace.
+    """
     any_token: bool = False
-    """Every valid token may call it, unless a rule denies the path. The handler asks the policies about what it shows
-    or changes."""
+    """Every valid token may call the route, unless a rule denies the path. The handler must check the policies for
+    whatever it returns or changes.
+    """
     loses: Loss = "data"
-    """What is gone after a DELETE, even if the same fields are written again: ``nothing``, such as of a policy;
-    ``details`` that the server or somebody else has added, such as ids and changed passwords, while the rest can be
-    restored; or ``data`` that is nowhere else. See docs/apply.md for what follows from it."""
+    """What a DELETE loses even if the same fields are written again: ``nothing``, as for a policy; ``details`` that the
+    server or another party added, such as IDs and rotated passwords; or ``data`` that exists nowhere else. See
+    docs/apply.md for the consequences.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,14 +126,14 @@ class Route(Declaration):
         return compile_template(self.template, folder=self.op in ("list", "scan"))
 
     def openapi_paths(self) -> list[str]:
-        """The paths of this route in OpenAPI's notation, without and with the optional parts."""
+        """Return the paths of this route in OpenAPI notation, without and with the optional parts."""
         plain = re.sub(r"\{(\w+):\w+\}", r"{\1}", self.template)
         shortest = re.sub(r"\[[^\]]+\]", "", plain)
         longest = plain.replace("[", "").replace("]", "")
         return [shortest] if shortest == longest else [shortest, longest]
 
     def shapes(self) -> set[str]:
-        """The route's paths without the names of captures. Routes with a common shape have a common path."""
+        """Return the route's paths without the names of captures. Routes that share a shape share a path."""
         return {re.sub(r"\{[^}]+\}", "{}", path) for path in self.openapi_paths()}
 
     @property
@@ -138,12 +144,12 @@ class Route(Declaration):
 
 
 def captures(template: str) -> list[str]:
-    """The names that a template captures. Raises TypeError if the template is invalid."""
-    found = _CAPTURE.findall(template)
-    names = [name for name, _ in found]
+    """Return the names that a template captures. Raises TypeError if the template is invalid."""
+    matches = _CAPTURE.findall(template)
+    names = [name for name, _ in matches]
     if (
         not _BRACKETS.fullmatch(_CAPTURE.sub("", template))
-        or any(kind not in _PATTERNS for _, kind in found)
+        or any(kind not in _PATTERNS for _, kind in matches)
         or not all(map(str.isidentifier, names))
         or len(set(names)) < len(names)
     ):
@@ -153,7 +159,7 @@ def captures(template: str) -> list[str]:
 
 @functools.cache  # compiled when first needed: a server has hundreds of templates and needs few of them at start
 def compile_template(template: str, *, folder: bool) -> re.Pattern[str]:
-    """The regular expression of a valid template, for ``fullmatch``. ``folder``: a slash may follow."""
+    """Compile a valid template to a regular expression for ``fullmatch``. ``folder`` allows a trailing slash."""
     pattern = ""
     for text, name, kind in _PIECE.findall(template):
         pattern += f"(?P<{name}>{_PATTERNS[kind]})" if name else _OPTIONAL.get(text) or re.escape(text)
@@ -170,13 +176,17 @@ def route(
     if not isinstance(template, str):
         raise TypeError(f'a route needs a path template, as in @{op}("keys/{{name}}")')
     writes = op in _WRITES if writes is None else writes
-    declarations = [Declaration(op, each, writes, **flags) for each in reversed((template, *more_templates))]
+    declarations = [
+        Declaration(op, path_template, writes, **flags) for path_template in reversed((template, *more_templates))
+    ]
     return marker("_routes", declarations, "a handler")
 
 
 def marker(attribute: str, marks: Sequence[object], what: str) -> Callable[[Handler], Handler]:
-    """A decorator that adds ``marks`` to a list on a method, where ``Engine`` finds them. ``what``: the kind of method,
-    for errors."""
+    """Return a decorator that adds ``marks`` to the list ``attribute`` on a method, where ``Engine`` finds them.
+
+    ``what`` describes the kind of method in error messages.
+    """
 
     def mark(handler: Handler) -> Handler:
         is_async = inspect.iscoroutinefunction(handler)

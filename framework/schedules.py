@@ -1,4 +1,4 @@
-"""When passwords are changed: after a period, or at the times of a cron expression."""
+"""Rotation schedules: a fixed period, or a cron expression."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ Window = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class Schedule(Settings):
-    """The settings that say when a password is changed, in seconds. Without a period and an expression, never."""
+    """When a secret is rotated. Durations are in seconds. Without a period or an expression, it is never rotated."""
 
     rotation_period: Period = 0
     rotation_schedule: Expression = ""
@@ -47,13 +47,13 @@ class Schedule(Settings):
             raise InvalidRequest(f"rotation_period must be {_SHORTEST_PERIOD} seconds or more")
 
     def following(self, after: float) -> float:
-        """Return the time of the next change, if the last one was at ``after``. Both are seconds since the epoch."""
+        """Return the time of the next rotation after one at ``after``. Both are seconds since the epoch."""
         if not self.rotation_schedule:
             return after + self.rotation_period
         return cron.next_time(self.rotation_schedule, after)
 
     def missed(self, due: float, now: float) -> bool:
-        """Return whether the window for a change that was due has passed."""
+        """Return whether the window for the rotation that was scheduled at ``due`` has passed."""
         return bool(self.rotation_window) and now > due + self.rotation_window
 
 
@@ -63,37 +63,37 @@ class ScheduleParams(Params, fields_of=Schedule):
 
 @dataclass(frozen=True, slots=True)
 class AutomatedRotation(Schedule):
-    """The settings of a secret that is replaced on schedule."""
+    """The settings and state of automatic rotation."""
 
     disable_automated_rotation: Annotated[bool, Field("Pause the scheduled rotation.")] = False
-    due: float = 0.0  # when that happens next, in seconds since the epoch; 0: never
+    due: float = 0.0  # the next rotation, in seconds since the epoch; 0 means never
 
     def due_after(self, last: float) -> float:
-        """When the secret is replaced next, if that was done at ``last``; 0: never."""
+        """Return the time of the next automatic rotation after one at ``last``, or 0 if there is none."""
         automated = (self.rotation_period or self.rotation_schedule) and not self.disable_automated_rotation
         return self.following(last) if automated else 0.0
 
     def schedule(self) -> dict[str, Any]:
-        """Return the settings that say when the secret is replaced."""
+        """Return the rotation settings that are in effect, for a response."""
         paused = {"disable_automated_rotation": True} if self.disable_automated_rotation else {}
         if not self.rotation_schedule:
             return {"rotation_period": self.rotation_period, **paused}
         return {"rotation_schedule": self.rotation_schedule, "rotation_window": self.rotation_window, **paused}
 
     def scheduled(self, old: AutomatedRotation, now: float) -> Self:
-        """Return the settings, which replace ``old``, with the time of the next rotation."""
+        """Return these settings with ``due`` set. The time from ``old`` is kept if the schedule has not changed."""
         due = self.due_after(now)
         unchanged = all(getattr(self, name) == getattr(old, name) for name in Schedule.specs())
         return replace(self, due=old.due if due and old.due and unchanged else due)
 
 
-def given_schedule(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings of a request. A new period replaces the old expression, and the other way round."""
-    if given.get("rotation_schedule") and "rotation_period" not in given:
-        return {**given, "rotation_period": 0}
-    if given.get("rotation_period") and "rotation_schedule" not in given:
-        return {"rotation_window": 0, **given, "rotation_schedule": ""}
-    return dict(given)
+def given_schedule(changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Complete the settings of a request, so that a new period clears the old cron expression, and vice versa."""
+    if changes.get("rotation_schedule") and "rotation_period" not in changes:
+        return {**changes, "rotation_period": 0}
+    if changes.get("rotation_period") and "rotation_schedule" not in changes:
+        return {"rotation_window": 0, **changes, "rotation_schedule": ""}
+    return dict(changes)
 
 
 def _check_expression(expression: str) -> None:

@@ -1,7 +1,7 @@
-"""Engines that keep what users store under names of their choice, such as ``kv``.
+"""The interface of engines that store secrets under user-chosen names, such as ``kv``.
 
-The server offers some things for all of them: it moves and copies secrets, searches their names, and finds out who can
-read them. It needs to know what their paths are, and which requests a user would need to do the same by hand.
+The server can move and copy their secrets, search their names, and report who can read them. For that, it needs to know
+their paths, and which requests a user would make to do the same manually.
 """
 
 from __future__ import annotations
@@ -18,52 +18,59 @@ from .storage import ReadView
 
 
 async def nothing(req: Request, p: Any) -> None:
-    """A handler for requests that only have to be allowed."""
+    """Do nothing. Use this handler for subrequests that only check authorization."""
 
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """What a caller can read of a secret with its history, on its way to another name or mount."""
+    """The parts of a secret and its history that a caller can read, exported for a move or copy."""
 
-    content: Any  # only engines of the same ``family`` know what is in it
+    content: Any  # opaque, except to engines of the same ``family``
     size: int  # bytes of its data
     left_out: tuple[str, ...] = ()  # what the caller cannot read, such as "version 2"
 
 
 EXPIRES = "expires"
-"""The note that says when a secret stops working, as a date (2027-01-31) or a time (2027-01-31T12:00:00Z)."""
+"""The custom metadata key for a secret's expiration, as a date (2027-01-31) or a time (2027-01-31T12:00:00Z)."""
 
 
-def expiry(notes: Mapping[str, str]) -> float | None:
-    """Return when a secret stops working, in seconds since the epoch; None if no note says so. Raises ValueError."""
-    text = notes.get(EXPIRES, "").strip()
+def expiry(custom_metadata: Mapping[str, str]) -> float | None:
+    """Return a secret's expiration time in seconds since the epoch, or None if its custom metadata has none.
+
+    Raises ValueError if the value is invalid.
+    """
+    text = custom_metadata.get(EXPIRES, "").strip()
     if not text:
         return None
     return parse_rfc3339(text if "T" in text.upper() else f"{text}T00:00:00Z")
 
 
 class SecretKeeper(Engine):
-    """Names are relative to the mount. Folders end in a slash; the top folder is empty."""
+    """The base class of key-value engines. Names are relative to the mount. Folders end in a slash; the root is
+    empty.
+    """
 
     family: ClassVar[str]
-    """Engines of the same family can take over each other's secrets."""
+    """Engines of the same family can import each other's secrets."""
 
     @abstractmethod
     def data_path(self, name: str) -> str:
-        """The path at which clients read and write a secret."""
+        """Return the path at which clients read and write a secret."""
 
     @abstractmethod
     def metadata_path(self, name: str) -> str:
-        """The path at which clients list a folder, and delete a secret with its history."""
+        """Return the path at which clients list a folder, or delete a secret with its history."""
 
     @abstractmethod
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        """The names in a folder, in byte order."""
+        """List the names in a folder, in byte order."""
 
     async def names(
         self, storage: ReadView, folder: str = "", enter: Callable[[str], bool] = lambda _: True
     ) -> AsyncIterator[str]:
-        """The names of all secrets in a folder, at any depth. ``enter``: whether to look into a folder."""
+        """Yield the names of all secrets below a folder, descending only into subfolders for which ``enter`` is
+        true.
+        """
         folders = [folder]
         while folders:
             folder = folders.pop()
@@ -74,22 +81,25 @@ class SecretKeeper(Engine):
                     folders.append(folder + name)
 
     async def notes(self, storage: ReadView, name: str) -> Mapping[str, str]:
-        """What users have written about a secret, which is not secret itself."""
+        """Return the custom metadata of a secret, which is not confidential."""
         return {}
 
     async def logins(self, storage: ReadView, name: str) -> str:
-        """The user names and addresses in the data of a secret, with a line such as ``username=ann`` for each."""
+        """Return the usernames and addresses in a secret's data for searching, as lines such as ``username=ann``."""
         return ""
 
     @abstractmethod
     async def give(self, storage: ReadView, name: str, caller: Caller) -> Kept:
-        """Read a secret with its history. Raises NotFound and PermissionDenied."""
+        """Read a secret with its history on behalf of ``caller``. Raises NotFound or PermissionDenied."""
 
     @abstractmethod
-    async def receive(self, name: str, kept: Kept, caller: Caller) -> tuple[str, ...]:
-        """Store what ``give`` has returned under a name that is not in use. Returns what was left out, because the
-        caller may not write it. Raises PermissionDenied, and InvalidRequest if the engine cannot keep all of it."""
+    async def receive(self, name: str, exported: Kept, caller: Caller) -> tuple[str, ...]:
+        """Store an exported secret under an unused name, and return the parts skipped because the caller may not write
+        them.
+
+        Raises PermissionDenied if access is denied, and InvalidRequest if the engine cannot store all of it.
+        """
 
     @abstractmethod
     async def give_away(self, name: str, caller: Caller) -> None:
-        """Remove a secret with its history that has got another name. Raises PermissionDenied."""
+        """Delete a secret with its history after it has been moved. Raises PermissionDenied if the caller may not."""

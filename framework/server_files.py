@@ -1,7 +1,7 @@
-"""Files of the server that the settings of a mount can name, such as ``ca_cert=/etc/ssl/ca.pem``.
+"""Files on the server that a mount's settings can refer to, such as ``ca_cert=/etc/ssl/ca.pem``.
 
-Whoever configures a mount must neither learn which files the server has, nor log in anywhere with the keys in them.
-``ServerFiles`` decides which files a mount may use. A setting can always contain the text of a file instead.
+A user who configures a mount must not be able to discover the server's files, or authenticate with the keys in them.
+``ServerFiles`` decides which files a mount may use. A setting can always contain the file's text instead.
 """
 
 from __future__ import annotations
@@ -16,56 +16,62 @@ from .files import decoded
 from .trust import certificates, certificates_in
 
 _log = logging.getLogger(__name__)
-_LONGEST = 1 << 20  # bytes
+_LONGEST = 1 << 20
 
 
 class ServerFiles:
-    """The files that a mount may use: those below ``folder``. ``/`` stands for all files, and no folder for none."""
+    """The files that a mount may use: those below ``directory``. ``/`` allows all files, and an empty string none."""
 
     def __init__(self, folder: str = "") -> None:
         self._folder = folder
 
     @property
     def all(self) -> bool:
-        """Whether the mount may use all files, and thus also those that a library finds by itself, such as the
-        certificates in the server's home directory."""
+        """Whether the mount may use all files, including those that a library loads implicitly, such as the
+        certificates in the server's home directory.
+        """
         return self._folder == "/"
 
-    def path(self, given: str) -> str:
-        """Return the path of a file, a directory or a socket. Raises PermissionError if the mount may not use it."""
-        path = PurePath(given)
+    def path(self, setting: str) -> str:
+        """Return the path of a file, directory or socket unchanged. Raises PermissionError if the mount may not use
+        it.
+        """
+        path = PurePath(setting)
         if not self.all and not (self._folder and ".." not in path.parts and path.is_relative_to(self._folder)):
             raise PermissionError("this mount may not use the file")
-        return given
+        return setting
 
-    def check(self, given: str) -> None:
+    def check(self, setting: str) -> None:
         """Raise PermissionError if a setting names a file that the mount may not use, without reading it."""
-        if not _is_text(given):
-            self.path(given)
+        if not _is_text(setting):
+            self.path(setting)
 
-    def text(self, given: str) -> str:
+    def text(self, setting: str) -> str:
         """Return a setting that is PEM or JSON, or the text of the file that it names. Raises OSError."""
-        if _is_text(given):
-            return given
-        with open(self.path(given), "rb") as file:
+        if _is_text(setting):
+            return setting
+        with open(self.path(setting), "rb") as file:
             raw = file.read(_LONGEST)
         try:
             return decoded(raw)
         except UnicodeDecodeError:  # PEM can have comments in any encoding
             return raw.decode("latin-1")
 
-    def certificates(self, given: str) -> str:
+    def certificates(self, setting: str) -> str:
         """Return the certificates in a setting that is PEM, or in the file or directory that it names. Raises OSError
         and ValueError."""
-        if not _is_text(given):
-            return certificates(self.path(given))
-        if not (found := certificates_in(given)):
+        if not _is_text(setting):
+            return certificates(self.path(setting))
+        if not (pems := certificates_in(setting)):
             raise ValueError("no certificate")
-        return "\n".join(found)
+        return "\n".join(pems)
 
     def check_url(self, paths: Iterable[str], certificates: Mapping[str, str]) -> None:
-        """Raise InvalidRequest if ``connection_url`` names something that the mount may not use. ``paths``: sockets and
-        whatever else the driver of the database looks for. ``certificates``: files with PEM, by parameter."""
+        """Raise InvalidRequest if ``connection_url`` refers to a file that the mount may not use.
+
+        ``paths`` are sockets and other files that the database driver opens. ``certificates`` maps parameters to PEM
+        files.
+        """
         try:
             for path in paths:
                 self.path(path)
@@ -80,8 +86,10 @@ NO_FILES: Final = ServerFiles()
 
 
 def unusable(settings: str, error: Exception) -> InvalidRequest:
-    """The error for settings that are neither the right text nor the path of a file with it. It is the same whether a
-    file is missing, forbidden or something else; only the log tells."""
+    """Log ``error``, and return the client's error for settings that have neither valid text nor a usable path.
+
+    The message is the same whether a file is missing, forbidden or invalid, so that it reveals nothing.
+    """
     _log.warning("%s cannot be used: %s", settings, error)
     return InvalidRequest(
         f"{settings}: must be the text itself, such as PEM, or the path of a readable file with it. Outside the root "
@@ -89,5 +97,6 @@ def unusable(settings: str, error: Exception) -> InvalidRequest:
     )
 
 
-def _is_text(given: str) -> bool:
-    return "-----BEGIN" in given or given.lstrip().startswith("{")
+def _is_text(setting: str) -> bool:
+    """Return whether a setting has inline PEM or JSON rather than a path."""
+    return "-----BEGIN" in setting or setting.lstrip().startswith("{")

@@ -30,7 +30,7 @@ from .stored_record import StoredRecord
 class Settings(StoredRecord):
     @classmethod
     def specs(cls) -> Mapping[str, Spec]:
-        """The settings for clients."""
+        """Return the specs of the settings that clients can see."""
         record: Any = cls
         return specs_of(record)
 
@@ -52,5 +52,5 @@ class Settings(StoredRecord):
         """Raise InvalidRequest if a setting is wrong, or if settings contradict each other."""
 
     def wire(self) -> dict[str, Any]:
-        """The settings as a read returns them, without secrets."""
+        """Return the settings as response data, without sensitive fields."""
         return {name: getattr(self, name) for name, spec in self.specs().items() if not spec.field.sensitive}

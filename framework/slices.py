@@ -1,4 +1,4 @@
-"""Splits long work on the event loop into slices, so that requests can run in between."""
+"""Cooperative yielding for long work on the event loop, so that requests can run in between."""
 
 from __future__ import annotations
 
@@ -13,26 +13,28 @@ _SECONDS = 0.00025  # how long a slice may delay a request; about as long as the
 
 
 class Slices:
-    """The current time slice of a piece of work."""
+    """Yields to the event loop whenever a long task has used up its time slice."""
 
     def __init__(self) -> None:
         self._began = perf_counter()
 
     async def next(self) -> None:
-        """Call this between two steps of the work. If its slice is used up, others can run."""
+        """Yield to the event loop if the time slice is used up. Call this between steps of the work."""
         if perf_counter() - self._began > _SECONDS:
             await asyncio.sleep(0)
             self._began = perf_counter()
 
 
 class Turn:
-    """The current turn of the event loop. No other request is answered before it ends."""
+    """Tracks how long the current iteration of the event loop has run. No other request is handled until it ends."""
 
     def __init__(self) -> None:
         self._began = 0.0
 
     def is_over(self) -> bool:
-        """Whether this turn has taken so long that the caller should let others run. It begins with the first call."""
+        """Return whether this iteration has run so long that the caller should yield. Timing starts at the first
+        call.
+        """
         now = perf_counter()
         if not self._began:
             self._began = now
@@ -48,8 +50,7 @@ _long_steps: WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakKe
 
 @asynccontextmanager
 async def long_step() -> AsyncIterator[None]:
-    """For a step of tens of milliseconds that cannot be divided, such as joining 31 MB. Between two of them, other
-    requests are answered."""
+    """Serialize indivisible steps of tens of milliseconds, such as joining 31 MB, so that requests run between them."""
     async with _long_steps.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
         yield
         await asyncio.sleep(0)

@@ -16,15 +16,18 @@ class ReadView(Protocol):
     """Reads below one prefix: the storage of a mount, or the whole store."""
 
     async def get(self, key: str) -> bytes | None:
-        """The value at ``key``, or None."""
+        """Return the value at ``key``, or None."""
 
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
-        """The children of ``prefix`` (empty, or ending in ``/``) that sort after ``after``. ``limit`` 0: no limit."""
+        """List the children of ``prefix`` (empty, or ending in ``/``) that sort after ``after``. A ``limit`` of 0 means
+        all.
+        """
 
 
 class View(ReadView, Protocol):
-    """The reads and writes of one request. Reads see the request's own writes. Nothing is stored until the request
-    commits; then all of it is stored at once."""
+    """The reads and writes of one request. Reads see the request's own writes, which are stored atomically on
+    commit.
+    """
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         """Set ``key``. ``new``: the caller knows that the key does not exist yet (a random id, or the next number of a
@@ -68,17 +71,18 @@ class ListsKeys(Protocol):
     """A physical store that can list keys at any depth, which is much faster than to list each folder."""
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        """Up to ``limit`` whole keys that start with ``prefix`` and sort after ``after``, in byte order. Raises
-        StoreError."""
+        """Return up to ``limit`` full keys that start with ``prefix`` and sort after ``after``, in byte order.
+
+        Raises StoreError on failure.
+        """
 
 
 @runtime_checkable
 class ReadsAhead(Protocol):
-    """A physical store whose reads wait for a disk, and that can read several keys at once without blocking the event
-    loop."""
+    """A disk-backed physical store that can read a batch of keys without blocking the event loop."""
 
     async def read_ahead(self, keys: Sequence[str]) -> Mapping[str, bytes]:
-        """The values of those keys that exist. Raises StoreError."""
+        """Return the values of those keys that exist. Raises StoreError on failure."""
 
 
 @runtime_checkable
@@ -96,19 +100,18 @@ class Snapshots(Protocol):
 
     @property
     def scratch(self) -> Path:
-        """A folder for temporary files on the store's disk. It may not exist yet. Nothing else uses it."""
+        """A dedicated directory for temporary files on the store's disk. It may not exist yet."""
 
     async def snapshot(self, path: str) -> int:
         """Write all committed data to a new SQLite file at ``path``. Returns the index of the last commit in it (0 if
         commits are not numbered). Raises StoreError."""
 
     def restoring(self, path: str) -> AbstractAsyncContextManager[Callable[[], Awaitable[int]]]:
-        """Copy the data of such a file, which has already been checked, next to the current data while the store is in
-        use.
+        """Stage the data of a verified snapshot file next to the current data, while the store is in use.
 
-        The block receives a function. When called, it replaces all stored data with the copy in a single commit, and
-        returns the index of that commit. No other commit may be in progress then. Both steps raise StoreError if they
-        fail, and then nothing has changed. If the block does not call the function, nothing changes.
+        The context manager yields a function that replaces all stored data with the staged copy in a single commit, and
+        returns the index of that commit. No other commit may be in progress then. If either step fails, it raises
+        StoreError and nothing has changed. Nothing changes either if the function is not called.
         """
 
 
@@ -130,9 +133,10 @@ class ExclusiveStore(Protocol):
         """Announce the address at which clients can reach this server, which is using the store. Raises StoreError."""
 
     async def leader_address(self) -> str:
-        """The address announced by the server that is using the store, or used it last; empty if there is none. Raises
-        StoreError."""
+        """Return the address announced by the store's current or last user, or an empty string. Raises StoreError."""
 
     async def deposed(self) -> Exception:
-        """Return when another server is using the store, or may be, with the reason. From then on this server can
-        neither read nor write, and its cached data may be outdated."""
+        """Wait until another server has taken the store, or may have, and return the reason.
+
+        From then on, this server can neither read nor write, and its cached data may be stale.
+        """

@@ -1,4 +1,4 @@
-"""How auth methods store and show their configuration."""
+"""Base classes and helpers for engines and auth methods that store a configuration."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ C = TypeVar("C", bound=Settings)
 
 
 class StoredConfig(Generic[C], Engine):
-    """Base class of auth methods with a configuration. ``record``: its class."""
+    """The base class of engines with a stored configuration, whose class is ``record``."""
 
     record: ClassVar[type[Settings]]
     _configs: ClassVar[Memo[Any]]
@@ -37,16 +37,19 @@ class StoredConfig(Generic[C], Engine):
 
 
 class ShownConfig(StoredConfig[C]):
+    """A stored configuration with a route to read it."""
+
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the configuration, without secrets."""
+        """Read the configuration. Secrets are not returned."""
         return existing(await self.config(req.storage)).wire()
 
 
 def still_sent(p: Params, address: str, secret: str) -> list[str]:
-    """Return the warning for a request that changes ``address``, to which the stored ``secret`` is sent. There is none
-    if the request also has the secret. Like Vault, Caveau accepts the change: clients such as Terraform leave out
-    secrets that have not changed."""
+    """Return a warning that the stored ``secret`` now goes to a changed ``address``, unless the request also sets it.
+
+    Like Vault, Caveau accepts the change, because clients such as Terraform omit secrets that have not changed.
+    """
     return [] if secret in p.given else [f"{address} has changed: requests there now use the stored {secret}"]
 
 

@@ -1,16 +1,15 @@
-"""Records that servers of several versions store and read, as in a cluster that is upgraded node by node.
+"""Records that servers of different versions can share, as during a rolling upgrade.
 
 A record is stored with the names of its fields. A later version declares new fields with ``later_field``:
 
-@dataclass(frozen=True, slots=True)
-class Role(StoredRecord):
-    url: str
-    regions: tuple[str, ...] = later_field(())
-    created: float = later_field(0.0, ignorable=True)
+    @dataclass(frozen=True, slots=True)
+    class Role(StoredRecord):
+        url: str
+        regions: tuple[str, ...] = later_field(())
+        created: float = later_field(0.0, ignorable=True)
 
-They are only stored if they are set, so that older servers can read all other records. A server refuses a record with a
-field that it does not know, because the field could restrict something. The names of fields that can be ignored end in
-``?`` in the store.
+These are stored only if they are set, so that older servers can read all other records. A server rejects a record with
+an unknown field, because the field could be a restriction. The stored names of ignorable fields end in ``?``.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ LATER: Final = "later"  # metadata of later fields: the end of the stored name, 
 
 @dataclass(frozen=True, slots=True)
 class StoredRecord:
-    """Base class of records that are stored by themselves. Lists are tuples."""
+    """The base class of records that are stored as their own entries. Lists are loaded as tuples."""
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -65,13 +64,14 @@ def to_stored(record: object) -> bytes:
 
 
 def stored_fields(record: Any) -> dict[str, Any]:
+    """Return a record's fields by their stored names, omitting later fields that have their default value."""
     kind: Any = type(record)
     first, later = _declared(kind)
-    found = {name: getattr(record, name) for name in first}
+    values = {name: getattr(record, name) for name in first}
     for stored, (name, default) in later.items():
         if (value := getattr(record, name)) != default:
-            found[stored] = value
-    return found
+            values[stored] = value
+    return values
 
 
 def from_stored(cls: type[T], values: Mapping[str, Any] | Sequence[Any]) -> T:
@@ -93,26 +93,27 @@ def from_stored(cls: type[T], values: Mapping[str, Any] | Sequence[Any]) -> T:
 
 def check_known(unknown: Iterable[str]) -> None:
     """Raise StoredByNewer if a server that does not know these fields cannot ignore them."""
-    if found := needed(unknown):
-        raise StoredByNewer(found)
+    if required := needed(unknown):
+        raise StoredByNewer(required)
 
 
 def needed(fields: Iterable[str]) -> list[str]:
-    """Those of these fields, by their names in the store, that a server must know."""
+    """Return the stored field names that are not marked as ignorable."""
     return sorted(name for name in fields if not name.endswith(_IGNORABLE))
 
 
 def _named(cls: Any, values: Sequence[Any]) -> dict[str, Any]:
+    """Convert a record that was stored as a list to a mapping by field name."""
     first, _ = _declared(cls)
-    found = dict(zip(first, values, strict=False))
+    fields = dict(zip(first, values, strict=False))
     for later in values[len(first) :]:
-        found |= later
-    return found
+        fields |= later
+    return fields
 
 
 @cache
 def _declared(cls: Any) -> tuple[list[str], dict[str, tuple[str, Any]]]:
-    """The names of the first fields. Then, by their names in the store, the names and defaults of later ones."""
+    """Return the names of the original fields, and the name and default of each later field by its stored name."""
     first, later = [], {}
     for field in cls.specs.values() if issubclass(cls, Params) else dataclasses.fields(cls):
         if LATER in field.metadata:

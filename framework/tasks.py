@@ -1,4 +1,4 @@
-"""Work in the background, and how it waits for other work."""
+"""Helpers for background tasks: tracking, cancellation, retries and locks."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ T = TypeVar("T")
 
 
 class Group(set[asyncio.Task[Any]]):
-    """Tasks that are running. asyncio itself would forget them, since it has only weak references."""
+    """A set of running tasks. It keeps them alive, because asyncio holds only weak references."""
 
     def begin(self, work: Coroutine[Any, Any, T], name: str | None = None) -> asyncio.Task[T]:
+        """Start a task, and keep it in the set until it finishes."""
         task = asyncio.create_task(work, name=name)
         self.add(task)
         task.add_done_callback(self.discard)
@@ -27,7 +28,7 @@ class Group(set[asyncio.Task[Any]]):
 
 
 async def end(*tasks: asyncio.Future[Any] | None) -> None:
-    """Cancel the tasks, and wait until they have ended. None: a task that was never started."""
+    """Cancel the tasks and wait for them to finish. None stands for a task that was never started."""
     started = [task for task in tasks if task is not None]
     for task in started:
         task.cancel()
@@ -35,42 +36,44 @@ async def end(*tasks: asyncio.Future[Any] | None) -> None:
 
 
 async def wait_at_most(seconds: float | None, event: asyncio.Event) -> None:
-    """Wait for an event, but no longer than this. ``wait_for`` can ignore that the task was cancelled (gh-86296)."""
+    """Wait for an event for at most ``seconds``. This avoids ``wait_for``, which can swallow a cancellation
+    (gh-86296).
+    """
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()
 
 
-async def until_done(work: Callable[[], Awaitable[object]], problem: str, pause: float, longest: float = 0.0) -> None:
-    """Call ``work`` until it raises no error, whatever the errors are. Each new one is logged after ``problem``.
+async def until_done(work: Callable[[], Awaitable[object]], problem: str, pause: float, max_pause: float = 0.0) -> None:
+    """Retry ``work`` until it succeeds, whatever it raises. Each different error is logged, prefixed with ``problem``.
 
-    ``pause``: seconds between attempts, which double up to ``longest``.
+    The backoff starts at ``pause`` seconds, and doubles up to ``max_pause``.
     """
-    told = ""
+    last_error = ""
     while True:
         try:
             await work()
             return
         except Exception as error:
-            if str(error) != told:
-                told = str(error)
-                _log.warning("%s; this will be retried: %s", problem, told, exc_info=not isinstance(error, CaveauError))
+            if str(error) != last_error:
+                last_error = str(error)
+                _log.warning(
+                    "%s; this will be retried: %s", problem, last_error, exc_info=not isinstance(error, CaveauError)
+                )
             forget_traceback(error)
         await asyncio.sleep(pause)
-        pause = max(pause, min(2 * pause, longest))
+        pause = max(pause, min(2 * pause, max_pause))
 
 
 class SharedFuture(asyncio.Future[T]):
-    """Cancelling a task that waits for this future does not affect the others. ``asyncio.shield`` does the same, but
-    needs a future for each task."""
+    """A future that cancelling one waiter does not cancel. Unlike ``asyncio.shield``, it needs no future per waiter."""
 
     def cancel(self, msg: object = None) -> bool:
         return False
 
 
 class NamedLocks:
-    """For work on another system that must not overlap: ``async with locks("name"):`` waits until nobody else holds the
-    lock of this name."""
+    """One lock per name, for operations on an external system that must not overlap: ``async with locks("name"):``."""
 
     def __init__(self) -> None:
         self._locks = WeakValueDictionary[str, asyncio.Lock]()

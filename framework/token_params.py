@@ -63,7 +63,7 @@ class TokenSettings:
 
     @classmethod
     def load(cls, stored: Mapping[str, Any]) -> Self:
-        """From the decoded JSON of ``to_stored(settings)``."""
+        """Create the settings from the decoded JSON of ``to_stored(settings)``."""
         return from_stored(cls, tuples(stored))
 
     def changed(self, p: TokenParams, data: Mapping[str, Any]) -> Self:
@@ -91,11 +91,11 @@ class TokenSettings:
         if self.token_type not in _TYPES:
             raise InvalidRequest(f"invalid 'token_type' value \"{self.token_type[:64]}\"")
         if self.token_type == "batch":
-            for value, what in ((self.token_period, "periodic tokens"),
+            for value, description in ((self.token_period, "periodic tokens"),
                                 (self.token_num_uses, "tokens with limited use count")):  # fmt: skip
                 if value:
                     raise InvalidRequest(
-                        f"'token_type' cannot be 'batch' or 'default_batch' when set to generate {what}"
+                        f"'token_type' cannot be 'batch' or 'default_batch' when set to generate {description}"
                     )
         if self.token_max_ttl and self.token_ttl > self.token_max_ttl:
             raise InvalidRequest("'token_ttl' cannot be greater than 'token_max_ttl'")
@@ -105,14 +105,15 @@ class TokenSettings:
             raise InvalidRequest(f"'alias_metadata' has more than {_LONGEST_METADATA} characters")
 
     def wire(self) -> dict[str, Any]:
-        shown: dict[str, Any] = {name: getattr(self, name) for name in TokenParams.specs}
-        shown["token_bound_cidrs"] = shown_cidrs(self.token_bound_cidrs)
+        data: dict[str, Any] = {name: getattr(self, name) for name in TokenParams.specs}
+        data["token_bound_cidrs"] = shown_cidrs(self.token_bound_cidrs)
         for name in self.old_names:
-            if value := shown[f"token_{name}"]:
-                shown[name] = value
-        return shown
+            if value := data[f"token_{name}"]:
+                data[name] = value
+        return data
 
     def allows(self, address: str) -> bool:
+        """Return whether ``token_bound_cidrs`` allows a login from ``address``."""
         return not self.token_bound_cidrs or address_in(address, self.token_bound_cidrs)
 
     def auth(
@@ -125,7 +126,7 @@ class TokenSettings:
         alias_meta: Mapping[str, str] = NOTHING,
         internal: Mapping[str, Any] = NOTHING,
     ) -> Auth:
-        """The result of a login from ``address``."""
+        """Build the result of a login from ``address`` with these token settings."""
         return Auth(
             list(self.token_policies),
             display_name=display_name,
@@ -145,11 +146,13 @@ class TokenSettings:
         )
 
     def renewed(self, auth: Auth, more: Iterable[str] = (), *, whatever_policies: bool = False) -> Auth:
-        """The result of a login, updated with the current lifetimes for a renewal. Raises InvalidRequest if the
-        policies have changed since the login, unless ``whatever_policies`` is set. ``more``: policies that the login
-        adds to ``token_policies``."""
-        given = {name.lower().strip() for name in (*self.token_policies, *more)} - {"default"}
-        if not whatever_policies and given != set(auth.policies) - {"default"}:
+        """Return a login result with the current TTLs, for a renewal.
+
+        ``more`` lists policies that the login adds to ``token_policies``. Raises InvalidRequest if the policies have
+        changed since the login, unless ``whatever_policies`` is set.
+        """
+        expected = {name.lower().strip() for name in (*self.token_policies, *more)} - {"default"}
+        if not whatever_policies and expected != set(auth.policies) - {"default"}:
             raise InvalidRequest("policies have changed, not renewing")
         return replace(
             auth, ttl=self.token_ttl, max_ttl=self.token_max_ttl, period=self.token_period,

@@ -20,7 +20,7 @@ HASHES = {f"sha{family}-{bits}": f"sha{bits}" if family == 2 else f"sha3_{bits}"
 """The names of the hash functions in ``hashlib`` (FIPS 180-4 and 202)."""
 
 OFF_LOOP = 1 << 16
-"""From this number of bytes on, hashing takes longer than passing the work to a thread."""
+"""Inputs of at least this size are hashed in a thread, because hashing then takes longer than the handoff."""
 
 MAX_RANDOM = 131_072
 SOURCES = ("platform", "seal", "all")

@@ -1,4 +1,4 @@
-"""Time-based one-time passwords (RFC 6238), and their keys as services show them and apps read and export them."""
+"""Time-based one-time passwords (RFC 6238), and the key formats of services and authenticator apps."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _TIME_BASED = (0, 2)
 
 
 def hotp(key: bytes, counter: int, digits: int = 6, algorithm: str = "SHA1") -> str:
-    """The one-time password of a counter (RFC 4226, section 5.3)."""
+    """Compute the one-time password for a counter (RFC 4226, section 5.3)."""
     digest = hmac.digest(key, counter.to_bytes(8, "big"), algorithm.lower())
     offset = digest[-1] & 15
     number = int.from_bytes(digest[offset : offset + 4], "big") & 0x7FFFFFFF
@@ -44,7 +44,7 @@ class Totp:
     period: int = 30  # seconds
     digits: int = 6
     algorithm: str = "SHA1"
-    skew: int = 1  # by how many periods a clock may be wrong
+    skew: int = 1  # the allowed clock skew, in periods
 
     @classmethod
     def new(cls, size: int, *, period: int, digits: int, algorithm: str, skew: int) -> Totp:
@@ -56,20 +56,22 @@ class Totp:
         return hotp(decode_key(self.key), counter, self.digits, self.algorithm)
 
     def counter(self, now: float) -> int:
-        """The number of the period that contains a time, given in seconds since the epoch (RFC 6238, section 4.2)."""
+        """Return the number of the period that contains ``now``, in seconds since the epoch (RFC 6238, section 4.2)."""
         return int(now // self.period)
 
     def match(self, code: str, now: float) -> int | None:
-        """The period to which ``code`` belongs, the latest if there are several; None if the code is not valid now.
-        ``code`` may have a space in the middle, as apps show it."""
-        current, given, found = self.counter(now), "".join(code.split()).encode("utf-8", "surrogatepass"), None
+        """Return the latest period within the skew for which ``code`` is valid, or None.
+
+        ``code`` may contain spaces, as apps display it.
+        """
+        current, submitted, matched = self.counter(now), "".join(code.split()).encode("utf-8", "surrogatepass"), None
         for counter in range(max(0, current - self.skew), current + self.skew + 1):
-            if hmac.compare_digest(self.code(counter).encode(), given):
-                found = counter
-        return found
+            if hmac.compare_digest(self.code(counter).encode(), submitted):
+                matched = counter
+        return matched
 
     def url(self, issuer: str, account: str) -> str:
-        """The URL that apps read, in the key URI format of Google Authenticator."""
+        """Return the ``otpauth://`` URL for authenticator apps, in Google Authenticator's key URI format."""
         values = {"algorithm": self.algorithm, "digits": self.digits, "issuer": issuer, "period": self.period,
                  "secret": self.key}  # fmt: skip
         query = urlencode(values, safe="", quote_via=quote)
@@ -77,8 +79,10 @@ class Totp:
 
 
 async def show_key(url: str, pixels: int) -> Response:
-    """The answer that shows a new key: its ``url``, and a ``barcode`` unless ``pixels`` is 0. Raises InvalidRequest if
-    the URL is too long for a QR code."""
+    """Build the response for a new key: its ``url``, and a ``barcode`` unless ``pixels`` is 0.
+
+    Raises InvalidRequest if the URL is too long for a QR code.
+    """
     response = Response(data={"url": url})
     if pixels:
         try:
@@ -89,8 +93,10 @@ async def show_key(url: str, pixels: int) -> Response:
 
 
 def barcode(text: str, pixels: int) -> str:
-    """The QR code of ``text``, as a PNG in base64. It is as wide as fits into ``pixels``, with at least one pixel for
-    each module. Raises ValueError if the text is too long for a QR code."""
+    """Render ``text`` as a QR code, and return the PNG in base64. Raises ValueError if the text is too long.
+
+    The image is as wide as fits into ``pixels``, with at least one pixel per module.
+    """
     import segno
 
     code = segno.make_qr(text, error="m", boost_error=False)
@@ -116,8 +122,8 @@ def decode_key(key: str) -> bytes:
 
 def algorithm_name(text: str) -> str:
     """Return a name such as ``sha-256`` or ``HmacSHA256`` in the form ``SHA256``; others stay as they are."""
-    found = _ALGORITHM.fullmatch(text.strip().upper())
-    return f"SHA{found[1]}" if found else text
+    match = _ALGORITHM.fullmatch(text.strip().upper())
+    return f"SHA{match[1]}" if match else text
 
 
 def parse_url(url: str) -> dict[str, str]:

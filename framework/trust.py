@@ -1,4 +1,4 @@
-"""TLS: which certificates a client trusts, and the one that a client or server shows."""
+"""TLS helpers for trusted CA certificates, host name verification, and loading a certificate into a context."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
-_BODY = r"[^-]*(?:-(?!----)[^-]*)*"  # up to the next five dashes: in a text without ends, more would take forever
+_BODY = r"[^-]*(?:-(?!----)[^-]*)*"  # stops at five dashes, so that missing END lines cannot make it slow
 _CERTIFICATE = re.compile(rf"-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----{_BODY}-----END \1-----")
 _BLOCK = re.compile(rf"-----BEGIN ([A-Z0-9 ]+)-----{_BODY}-----END \1-----")
 
@@ -23,55 +23,56 @@ _MISMATCH = 62  # X509_V_ERR_HOSTNAME_MISMATCH
 
 def certificates_in(text: str) -> list[str]:
     """Return the PEM certificates in a text. Other contents are ignored."""
-    return [each[0] for each in _CERTIFICATE.finditer(text)]
+    return [match[0] for match in _CERTIFICATE.finditer(text)]
 
 
-def pem_mistake(path: str, wanted: str = "") -> str:
-    """What is wrong with a PEM file that people often make by mistake. Empty if it is something else. ``wanted``: what
-    the file must contain, ``CERTIFICATE`` or ``PRIVATE KEY``."""
+def pem_mistake(path: str, expected: str = "") -> str:
+    """Describe a common mistake in a PEM file, or return an empty string if none is found.
+
+    ``expected`` is what the file must contain: ``CERTIFICATE`` or ``PRIVATE KEY``.
+    """
     with open(path, "rb") as file:
         content = file.read()
     if content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
         return f"{path} is UTF-16 text: save it as UTF-8"
     if b"----------BEGIN" in content:  # from "cat" with a file that does not end in a line break
         return f"{path} lacks a line break before one of its -----BEGIN"
-    if wanted.encode() not in content:
-        return f"{path} contains no {wanted.lower()} in PEM format"
+    if expected.encode() not in content:
+        return f"{path} contains no {expected.lower()} in PEM format"
     return ""
 
 
 def certificates(path: str) -> str:
-    """The PEM certificates in a file, or in all files of a directory. Other contents are ignored.
+    """Read the PEM certificates in a file, or in all files of a directory. Other contents are ignored.
 
-    Raises OSError, and ValueError if there are none.
+    Raises OSError if reading fails, and ValueError if there are no certificates.
     """
     files = [path]
     if os.path.isdir(path):
         files = [os.path.join(path, name) for name in sorted(os.listdir(path))]
-    found = []
+    pems = []
     for file in files:
         if not os.path.isdir(file):
             with open(file, encoding="latin-1") as text:
-                found += certificates_in(text.read())
-    if not found:
+                pems += certificates_in(text.read())
+    if not pems:
         raise ValueError(f"no certificate in {path}")
-    return "\n".join(found)
+    return "\n".join(pems)
 
 
 def public_keys(text: str) -> list[PublicKeyTypes]:
-    """The public keys in PEM, and those of certificates, in a text. Other contents are ignored. Raises ValueError if
-    there are none."""
-    found = []
-    for each in _BLOCK.finditer(text):
+    """Return the keys of all PEM public keys and certificates in a text. Raises ValueError if there are none."""
+    keys = []
+    for match in _BLOCK.finditer(text):
         with suppress(ValueError):
-            found.append(_public_key(each[0]))
-    if not found:
+            keys.append(_public_key(match[0]))
+    if not keys:
         raise ValueError("no public key")
-    return found
+    return keys
 
 
 def _public_key(pem: str) -> PublicKeyTypes:
-    """The public key in PEM, or that of a certificate. Raises ValueError."""
+    """Load a PEM public key, or the key of a PEM certificate. Raises ValueError if it is invalid."""
     from cryptography.exceptions import UnsupportedAlgorithm
 
     raw = pem.strip().encode()
@@ -105,14 +106,15 @@ def client_context(trusted: str = "", *, insecure: bool = False) -> ssl.SSLConte
 
 
 def accept_short_wildcards(context: ssl.SSLContext, host: str) -> bool:
-    """If ``host`` is like ``nas.lan``, let ``context`` accept a certificate for ``*.lan`` from now on, and return True.
+    """If ``host`` has two labels, like ``nas.lan``, make ``context`` accept a certificate for ``*.lan``, and return
+    True.
 
-    OpenSSL wants two names after the star, and clients written in Go want one. In Kubernetes, many certificates of
-    Vault are for ``*.vault-internal``.
+    OpenSSL requires two labels after the wildcard, while Go's clients require only one. In Kubernetes, many Vault
+    certificates are for ``*.vault-internal``.
     """
     if host.count(".") != 1 or not context.check_hostname:
         return False
-    context.check_hostname = False  # _check_name does it
+    context.check_hostname = False  # _check_hostname does it instead
     context.sslsocket_class, context.sslobject_class = _NamedSocket, _NamedObject
     return True
 
@@ -130,17 +132,17 @@ class _NamedObject(ssl.SSLObject):
 
 
 def _check_name(connection: ssl.SSLSocket | ssl.SSLObject) -> None:
-    """Raise SSLCertVerificationError if the server's certificate, which is trusted, has another name than the host."""
+    """Raise SSLCertVerificationError if the server's certificate does not match the host name."""
     host = (connection.server_hostname or "").lower()
     certificate: Any = connection.getpeercert() or {}
     names = certificate.get("subjectAltName", ())
     try:
         address = ip_address(host)
     except ValueError:
-        known = {name.lower() for kind, name in names if kind == "DNS"} or {
+        dns_names = {name.lower() for kind, name in names if kind == "DNS"} or {
             name.lower() for part in certificate.get("subject", ()) for kind, name in part if kind == "commonName"
         }
-        matches = bool(known & {host, f"*.{host.partition('.')[2]}"})
+        matches = bool(dns_names & {host, f"*.{host.partition('.')[2]}"})
     else:
         matches = address in [ip_address(name.strip()) for kind, name in names if kind == "IP Address"]
     if not matches:
@@ -151,22 +153,27 @@ def _check_name(connection: ssl.SSLSocket | ssl.SSLObject) -> None:
 
 
 def without_certificate(context: ssl.SSLContext, trusted: str = "") -> ssl.SSLContext:
-    """Return a context that checks servers like ``context``, but shows them no certificate of the client. ``trusted``:
-    the file from which ``context`` has the certificates that it trusts. Without it, only those of CAs are known."""
-    bare = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    bare.check_hostname, bare.verify_mode = context.check_hostname, context.verify_mode
-    bare.minimum_version, bare.maximum_version = context.minimum_version, context.maximum_version
+    """Return a context that verifies servers like ``context``, but presents no client certificate.
+
+    ``trusted`` is the file from which ``context`` loaded its trusted certificates. Without it, only CA certificates can
+    be copied.
+    """
+    anonymous = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    anonymous.check_hostname, anonymous.verify_mode = context.check_hostname, context.verify_mode
+    anonymous.minimum_version, anonymous.maximum_version = context.minimum_version, context.maximum_version
     if trusted:
-        bare.load_verify_locations(trusted)
-    elif authorities := b"".join(context.get_ca_certs(binary_form=True)):
-        bare.load_verify_locations(cadata=authorities)
-    return bare
+        anonymous.load_verify_locations(trusted)
+    elif ca_certs := b"".join(context.get_ca_certs(binary_form=True)):
+        anonymous.load_verify_locations(cadata=ca_certs)
+    return anonymous
 
 
 def present(context: ssl.SSLContext, pem: bytes, password: str = "") -> None:
-    """Show the certificate in ``pem``, a text with its chain and its key. ``password``: that of the key. Raises
-    ssl.SSLError and ValueError."""
+    """Load the certificate chain and private key in ``pem`` into ``context``. ``password`` decrypts the key.
+
+    Raises ssl.SSLError or ValueError if they are invalid.
+    """
     with NamedTemporaryFile(suffix=".pem") as file:  # OpenSSL reads only files; only its owner can read this one
         file.write(pem)
         file.flush()
-        context.load_cert_chain(file.name, password=password)  # None would make OpenSSL ask for one
+        context.load_cert_chain(file.name, password=password)  # None would make OpenSSL prompt for one

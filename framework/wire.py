@@ -155,7 +155,7 @@ def _int(raw: Any) -> int:
 
 
 def is_port(text: str) -> bool:
-    """Whether ``text`` is the number of a TCP or UDP port."""
+    """Return whether ``text`` is a valid TCP or UDP port number."""
     return text.isascii() and text.isdigit() and len(text) < 6 and 0 < int(text) < 65536
 
 
@@ -163,15 +163,15 @@ _BOOLS = {t: v for v, ts in ((True, "1 t T TRUE true True"), (False, "0 f F FALS
 
 
 def parse_bool(raw: Any) -> bool:
-    """A Go-style boolean: true, "true", "T", 1, ...; raises ValueError."""
+    """Parse a Go-style boolean, such as true, "true", "T" or 1. Raises ValueError for anything else."""
     if isinstance(raw, bool):
         return raw
     if isinstance(raw, int | float):
         return raw != 0
     if isinstance(raw, str) and (raw in _BOOLS or not raw):
         return _BOOLS.get(raw, False)
-    shown = repr(raw[:64]) if isinstance(raw, str) else type_name(raw)
-    raise ValueError(f"cannot parse {shown} as bool")
+    description = repr(raw[:64]) if isinstance(raw, str) else type_name(raw)
+    raise ValueError(f"cannot parse {description} as bool")
 
 
 def _comma_strings(raw: Any) -> list[str]:
@@ -180,14 +180,15 @@ def _comma_strings(raw: Any) -> list[str]:
 
 
 def _limits(raw: Any) -> list[str]:
-    found = _comma_strings(raw)
-    if not found and raw not in ("", []):
+    """Parse a list of restrictions. Rejects one with only empty items, which would silently allow everything."""
+    items = _comma_strings(raw)
+    if not items and raw not in ("", []):
         raise ValueError("it has only empty items, and an empty list allows everything; for that, send []")
-    return found
+    return items
 
 
 def _strings(raw: Any) -> list[str]:
-    """A list of strings. A single string becomes one item, even if it contains commas."""
+    """Parse a list of strings. A single string becomes one item, even if it contains commas."""
     if isinstance(raw, list):
         return [_string(item) for item in raw]
     return [_string(raw)] if raw != "" else []
@@ -205,8 +206,10 @@ _JSON_MAP = re.compile(r"\s*(\[\s*)?\{")  # the beginning of a JSON object, or o
 
 
 def _map(raw: Any) -> dict[str, Any]:
-    """A map, or a list of maps, which are merged: HCL makes one of a repeated block, and PHP and Lua write an empty map
-    as an empty list."""
+    """Parse a map, or merge a list of maps.
+
+    HCL produces such a list for a repeated block, and PHP and Lua encode an empty map as an empty list.
+    """
     if isinstance(raw, dict):
         return raw
     if isinstance(raw, list) and all(isinstance(item, dict) for item in raw):
@@ -215,6 +218,7 @@ def _map(raw: Any) -> dict[str, Any]:
 
 
 def _object(raw: Any) -> dict[str, Any]:
+    """Parse a map that may also be given as JSON text."""
     if isinstance(raw, str) and _JSON_MAP.match(raw):
         try:
             raw = loads(raw.encode())
@@ -224,7 +228,7 @@ def _object(raw: Any) -> dict[str, Any]:
 
 
 def _pairs(raw: Any) -> dict[str, str]:
-    """A map of strings, from one or more objects, from ``["k=v", ...]``, from ``"k=v"``, or from JSON text."""
+    """Parse a map of strings from one or more objects, from ``["k=v", ...]``, from ``"k=v"``, or from JSON text."""
     if isinstance(raw, str) and not _JSON_MAP.match(raw):
         raw = [raw] if raw else []
     if isinstance(raw, list) and not any(isinstance(item, dict) for item in raw):
@@ -249,7 +253,7 @@ def _list(raw: Any) -> list[Any]:
 
 
 def type_name(raw: Any) -> str:
-    """The JSON name of a value's type, for messages."""
+    """Return the JSON name of a value's type, for error messages."""
     return {dict: "object", list: "array", str: "string", bool: "boolean", type(None): "null"}.get(type(raw), "number")
 
 
@@ -263,6 +267,7 @@ def name_wire(normalize: Callable[[str], str], *, ignores_case: bool = False) ->
 
 
 def _decimal(text: str) -> str:
+    """Normalize an integer to plain decimal notation, and return any other text unchanged."""
     try:
         return str(_int(text)) if text.strip() else text
     except ValueError:

@@ -1,5 +1,4 @@
-"""YAML from clients and from files. A short text can take long to parse, or stand for a value of any size, so both are
-limited."""
+"""Safe YAML loading, with limits on parse time and on expansion, because a short text can make either huge."""
 
 from __future__ import annotations
 
@@ -10,13 +9,13 @@ import yaml
 from . import jsontext
 
 LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""The first takes a tenth of the time, but needs libyaml."""
-_LONGEST = 1 << 16  # characters
-_DEEPEST = 100  # levels; the parser calls itself for each
+"""The C loader takes a tenth of the time, but needs libyaml."""
+_LONGEST = 1 << 16
+_DEEPEST = 100  # the parser recurses for each level
 _MOST_VALUES = 20_000
-_LONGEST_NUMBER = 64  # characters; the time to compute "1:1:1:..." grows with the square of its length
-_MOST_REPEATED = 200_000  # values that the aliases in a file may stand for
-_LONG = 50  # characters; a text counts as one more value for each of them
+_LONGEST_NUMBER = 64  # parsing "1:1:1:..." takes quadratic time
+_MOST_REPEATED = 200_000  # values that the aliases in a file may expand to
+_LONG = 50  # a string counts as one more value per this many characters
 
 
 def loads(text: str) -> Any:
@@ -46,14 +45,14 @@ def loads(text: str) -> Any:
         raise ValueError(f"{problem} in line {mark.line + 1}" if mark else str(problem)) from None
 
 
-def check(text: str, most: int = _MOST_REPEATED, *, first: bool = False, loader: Any = LOADER) -> None:
-    """Refuse what would end the process or fill its memory: many levels, and aliases of aliases, which may stand for
-    more than ``most`` values. Every reader of YAML calls this before it loads a text, or the ``first`` document in it.
+def check(text: str, max_values: int = _MOST_REPEATED, *, first: bool = False, loader: Any = LOADER) -> None:
+    """Reject YAML that could crash the process or exhaust its memory, by raising yaml.YAMLError.
 
-    ``loader`` is the one that will load it. Raises yaml.YAMLError.
+    That means deep nesting, or aliases that expand to more than ``max_values`` values. Call this before loading any
+    YAML, with the ``loader`` that will load it. With ``first``, only the first document is checked.
     """
     sizes: dict[str | None, int] = {}  # what each anchor stands for, with all aliases in it replaced
-    around: list[tuple[str | None, int]] = []  # the collections around an event: their anchors, and the size before
+    open_collections: list[tuple[str | None, int]] = []  # the anchor and starting size of each
     size = repeated = 0
     for event in yaml.parse(text, loader):
         if isinstance(event, yaml.ScalarEvent):
@@ -61,21 +60,21 @@ def check(text: str, most: int = _MOST_REPEATED, *, first: bool = False, loader:
             if event.anchor:
                 sizes[event.anchor] = 1 + len(event.value) // _LONG
         elif isinstance(event, yaml.CollectionStartEvent):
-            around.append((event.anchor, size))
+            open_collections.append((event.anchor, size))
             size += 1
             if event.anchor:
-                sizes[event.anchor] = most + 1  # an alias inside of it stands for itself again, without end
-            if len(around) > _DEEPEST:
+                sizes[event.anchor] = max_values + 1  # a self-referencing alias expands forever
+            if len(open_collections) > _DEEPEST:
                 raise _refused(f"it has more than {_DEEPEST} levels", event)
         elif isinstance(event, yaml.CollectionEndEvent):
-            anchor, before = around.pop()
+            anchor, before = open_collections.pop()
             if anchor:
                 sizes[anchor] = size - before
         elif isinstance(event, yaml.AliasEvent):
             size += sizes.get(event.anchor, 0)
             repeated += sizes.get(event.anchor, 0)
-            if repeated > most:
-                raise _refused(f"with its aliases, it has more than {most:,} values", event)
+            if repeated > max_values:
+                raise _refused(f"with its aliases, it has more than {max_values:,} values", event)
         elif first and isinstance(event, yaml.DocumentEndEvent):
             break
 
@@ -86,7 +85,7 @@ def _refused(problem: str, event: Any) -> Exception:
 
 def _check_size(root: Any) -> None:
     """Raise ValueError if there are too many values, once each alias is replaced by what it stands for."""
-    left, nodes = _MOST_VALUES, [root]
+    remaining, nodes = _MOST_VALUES, [root]
     while nodes:
         node = nodes.pop()
         value = node.value
@@ -94,8 +93,8 @@ def _check_size(root: Any) -> None:
             if len(value) > _LONGEST_NUMBER and not node.tag.endswith(":str"):
                 raise ValueError("it has a number that is too long")
         else:  # a sequence, or the pairs of a mapping
-            left -= len(value)
-            if left < 0:
+            remaining -= len(value)
+            if remaining < 0:
                 raise ValueError(f"it has more than {_MOST_VALUES:,} values")
-            for each in value:
-                nodes += each if isinstance(each, tuple) else (each,)
+            for child in value:
+                nodes += child if isinstance(child, tuple) else (child,)

@@ -1,4 +1,4 @@
-"""How an agent logs in: one class for each type of ``method`` block, with its settings."""
+"""Auto-auth methods: one class, with its settings, for each type of ``method`` block."""
 
 from .aws import Aws
 from .clouds import Azure, Gcp

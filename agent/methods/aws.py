@@ -1,4 +1,4 @@
-"""Logins with the identity that AWS gives to a user, a machine or a pod."""
+"""The AWS auto-auth method, which uses the identity of an IAM user, an EC2 instance or a pod."""
 
 from __future__ import annotations
 
@@ -47,13 +47,13 @@ class Aws(Machine):
         from ...cli import aws_login
 
         if self.type == "ec2":
-            self.nonce = self.nonce or str(uuid4())  # each further login must have the same
+            self.nonce = self.nonce or str(uuid4())  # later logins must use the same nonce
             document = "".join(self._document().split())
             return "login", {"role": self.role, "pkcs7": document, "nonce": self.nonce}
         self.used = self._credentials()
-        given = {**self.used, "header_value": self.header_value, "region": self.region, "role": self.role}
+        params = {**self.used, "header_value": self.header_value, "region": self.region, "role": self.role}
         try:
-            return "login", dict(aws_login.parameters(given, time.time()))
+            return "login", dict(aws_login.parameters(params, time.time()))
         except ValueError as error:
             raise NoCredentials(str(error)) from None
 
@@ -71,17 +71,24 @@ class Aws(Machine):
         return self.type == "iam" and self._credentials() != self.used
 
     def _credentials(self) -> dict[str, str]:
-        """Those in the configuration or the environment. Without any, those of the pod's or the instance's role."""
+        """Return the credentials from the configuration, or else those of the pod's or the instance's role.
+
+        The values are empty if the environment has credentials, which the signer then reads itself.
+        """
         from ...clouds.aws.identity import OwnCredentials
         from ...framework.clock import SystemClock
         from ...framework.stdlib_http_client import StdlibHttpClient
 
-        given = dict(zip(_KEYS, (self.access_key, self.secret_key, self.session_token), strict=True))
-        if any(given.values()) or os.environ.get("AWS_ACCESS_KEY_ID"):
-            return given
+        configured = dict(zip(_KEYS, (self.access_key, self.secret_key, self.session_token), strict=True))
+        if any(configured.values()) or os.environ.get("AWS_ACCESS_KEY_ID"):
+            return configured
         self.own = self.own or OwnCredentials(region=self.region, metadata=self.address)
         try:
-            found = asyncio.run(self.own.get(SystemClock(), StdlibHttpClient()))
+            role_credentials = asyncio.run(self.own.get(SystemClock(), StdlibHttpClient()))
         except ValueError as error:
             raise NoCredentials(str(error)) from None
-        return dict(zip(_KEYS, (found.key_id, found.secret, found.session), strict=True)) if found else given
+        return (
+            dict(zip(_KEYS, (role_credentials.key_id, role_credentials.secret, role_credentials.session), strict=True))
+            if role_credentials
+            else configured
+        )

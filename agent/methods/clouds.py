@@ -1,7 +1,7 @@
-"""Logins with the identity that Azure or Google Cloud gives to a machine or a pod, and what all clouds share.
+"""The Azure and Google Cloud auto-auth methods, and the base class of all cloud methods.
 
-The metadata service of the cloud tells a machine its identity. Its address has no default, because the agent contacts
-only what is configured.
+A machine gets its identity from the cloud's metadata service. That address has no default, because the agent contacts
+only configured hosts.
 """
 
 from __future__ import annotations
@@ -20,39 +20,44 @@ from ...server.config.directives import directive
 from ...server.config.values import FLAG, INTEGER, TEXT, choice
 from .method import Method, NoCredentials
 
-_SECONDS = 10.0  # for an answer
+_SECONDS = 10.0
 
 
 def ask(
     address: str, path: str, headers: Mapping[str, str], method: str = "GET", form: Mapping[str, str] | None = None
 ) -> str:
-    """The answer of a service of the cloud. Raises NoCredentials."""
+    """Send a request to a cloud metadata or identity service, and return the response body.
+
+    Raises NoCredentials if the request fails or the status is not 200.
+    """
     try:
-        place = parse_address(address if "://" in address else f"http://{address}")
-        sent = dict(headers) | ({"Content-Type": "application/x-www-form-urlencoded"} if form else {})
+        endpoint = parse_address(address if "://" in address else f"http://{address}")
+        request_headers = dict(headers) | ({"Content-Type": "application/x-www-form-urlencoded"} if form else {})
         body = urlencode(form).encode() if form else None
-        answer = exchange(place, TLS(), method, place.prefix + path, sent, body, _SECONDS)
+        response = exchange(endpoint, TLS(), method, endpoint.prefix + path, request_headers, body, _SECONDS)
     except TransportError as error:
         raise NoCredentials(f"{address} cannot be asked for an identity: {error}") from None
-    text = answer.body.decode(errors="replace")
-    if answer.status != 200:
-        raise NoCredentials(f"{address} has refused an identity with status {answer.status}: {text[:300]}")
+    text = response.body.decode(errors="replace")
+    if response.status != 200:
+        raise NoCredentials(f"{address} has refused an identity with status {response.status}: {text[:300]}")
     return text
 
 
 def json_object(text: str, *names: str) -> dict[str, Any]:
-    """The JSON object in an answer, which has texts of these names. Raises NoCredentials."""
+    """Parse a JSON object that must have the string fields ``names``. Raises NoCredentials otherwise."""
     try:
-        found = json.loads(text)
+        parsed = json.loads(text)
     except ValueError:
-        found = None
-    if not isinstance(found, dict) or not all(isinstance(found.get(name), str) for name in names):
+        parsed = None
+    if not isinstance(parsed, dict) or not all(isinstance(parsed.get(name), str) for name in names):
         raise NoCredentials(f"the answer of the cloud has no {names[0] if names else 'JSON object'}")
-    return found
+    return parsed
 
 
 class Machine(Method):
-    """``variable``: the environment variable for the address in the cloud's own tools."""
+    """An auth method that uses a cloud's metadata service. ``variable`` is the environment variable from which the
+    cloud's own tools read that service's address.
+    """
 
     variable = ""
     metadata_address: str
@@ -100,32 +105,34 @@ class Azure(Machine):
                     yield f"needs {name} in the environment"
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        given = {"role": self.role, "jwt": self._token()}
+        params = {"role": self.role, "jwt": self._token()}
         if self.address:
             machine = json_object(self._metadata("instance/compute", {"api-version": "2021-02-01"}), "subscriptionId")
-            given |= {
+            params |= {
                 "subscription_id": machine["subscriptionId"],
                 "resource_group_name": str(machine.get("resourceGroupName") or ""),
                 "vm_name": str(machine.get("name") or ""),
                 "vmss_name": str(machine.get("vmScaleSetName") or ""),
             }
-        return "login", given
+        return "login", params
 
     def _token(self) -> str:
-        """An access token of the machine's or the pod's identity."""
+        """Fetch an access token for the machine's or the pod's identity."""
         if self.authenticate_from_environment:
-            answer = self._environment()
+            response = self._environment()
         else:
-            chosen = {"object_id": self.object_id, "client_id": self.client_id}
+            identity = {"object_id": self.object_id, "client_id": self.client_id}
             query = {"api-version": "2018-02-01", "resource": self.resource}
-            answer = self._metadata("identity/oauth2/token", query | {name: id for name, id in chosen.items() if id})
-        return str(json_object(answer, "access_token")["access_token"])
+            response = self._metadata(
+                "identity/oauth2/token", query | {name: id for name, id in identity.items() if id}
+            )
+        return str(json_object(response, "access_token")["access_token"])
 
     def _metadata(self, path: str, query: Mapping[str, str]) -> str:
         return ask(self.address, f"/metadata/{path}?{urlencode(query)}", {"Metadata": "true"})
 
     def _environment(self) -> str:
-        """Ask Microsoft's identity platform, as the application that the environment names."""
+        """Request a token from the Microsoft identity platform with the client credentials in the environment."""
         from ...clouds.azure.identity import assertion
         from ...framework.errors import InvalidRequest
 

@@ -1,5 +1,7 @@
-"""Logins with credentials from files. They are read anew for each login. Those that were deleted after reading are kept
-in memory."""
+"""Auto-auth methods that read credentials from files.
+
+The files are read again for each login. Credentials whose file was deleted after reading are kept in memory.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +25,10 @@ SERVICE_ACCOUNT_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
 
 def content(path: str) -> str:
-    """The text of a file without surrounding white space. Empty if there is no file. Raises OSError and
-    NoCredentials."""
+    """Return the stripped text of a file, or an empty string if it does not exist.
+
+    Raises NoCredentials if the file is not text, and OSError if it cannot be read.
+    """
     try:
         return decoded(Path(path).read_bytes()).strip()
     except FileNotFoundError:
@@ -40,28 +44,31 @@ class _Secret:
     text: str = field(default="", repr=False)
     _read: str = field(default="", repr=False)  # as it was in the file
 
-    def fetch(self, path: str, what: str, remove: bool, follow: bool = False) -> bool:
+    def fetch(self, path: str, description: str, remove: bool, follow: bool = False) -> bool:
         """Read the file, and delete it if ``remove`` is set. If it is a symbolic link, ``follow`` deletes its target
         instead. Returns whether there is a new secret in it."""
-        found = content(path)
-        if found and remove:
+        text = content(path)
+        if text and remove:
             try:
                 os.unlink(os.path.realpath(path) if follow else path)
-            except OSError as error:  # such as in a volume of Kubernetes, which is read-only
-                _log.warning("cannot delete the %s after reading", what, extra=values(path=path, error=error.strerror))
-        if not (found or self.text):
-            raise NoCredentials(f"there is no {what} in {path}")
-        if not found or found == self._read:
+            except OSError as error:  # for example in a read-only Kubernetes volume
+                _log.warning(
+                    "cannot delete the %s after reading", description, extra=values(path=path, error=error.strerror)
+                )
+        if not (text or self.text):
+            raise NoCredentials(f"there is no {description} in {path}")
+        if not text or text == self._read:
             return False
-        self.text = self._read = found
+        self.text = self._read = text
         return True
 
     def differs(self, path: str) -> bool:
+        """Return whether the file has a secret other than the one last read."""
         return content(path) not in ("", self._read)
 
 
 class _OneSecret(Method):
-    """A login with one secret. The subclasses say how the directives are named."""
+    """An auth method with a single secret in a file. Subclasses declare the directives."""
 
     what: str
     path: str
@@ -70,6 +77,7 @@ class _OneSecret(Method):
     secret: _Secret
 
     def fetched(self) -> str:
+        """Read the file again, and return the most recent secret."""
         self.secret.fetch(self.path, self.what, self.remove, self.follow)
         return self.secret.text
 
@@ -94,7 +102,7 @@ class Jwt(_OneSecret):
 
 @dataclass(slots=True, kw_only=True)
 class Password(_OneSecret):
-    """For all methods with a user name and a password."""
+    """Any auth method that takes a username and a password."""
 
     username: str = directive(TEXT, "")
     path: str = directive(TEXT, "", "password_file_path")
@@ -143,12 +151,12 @@ class AppRole(Method):
     secret_id_response_wrapping_path: str = directive(TEXT, "")
     role_id: _Secret = field(default_factory=_Secret)
     secret_id: _Secret = field(default_factory=_Secret)
-    wrapped: str = field(default="", repr=False)  # a wrapping token that is still to be unwrapped
+    wrapped: str = field(default="", repr=False)  # a wrapping token that has not been unwrapped yet
     required = ("role_id_file_path",)
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         self.role_id.fetch(self.role_id_file_path, "role id", remove=False)
-        given = {"role_id": self.role_id.text}
+        params = {"role_id": self.role_id.text}
         if self.secret_id_file_path:
             remove = self.remove_secret_id_file_after_reading
             if self.secret_id.fetch(self.secret_id_file_path, "secret id", remove):
@@ -156,21 +164,21 @@ class AppRole(Method):
             if self.wrapped:
                 self.secret_id.text = self._unwrapped(client, self.wrapped)
                 self.wrapped = ""
-            given["secret_id"] = self.secret_id.text
-        return "login", given
+            params["secret_id"] = self.secret_id.text
+        return "login", params
 
     def _unwrapped(self, client: Client, token: str) -> str:
-        """The secret id in a wrapping token, if the token was created by the expected path."""
+        """Unwrap a secret ID. Raises NoCredentials if the wrapping token was not created by the expected path."""
         expected = self.secret_id_response_wrapping_path.strip("/")
-        looked_up = client.write("sys/wrapping/lookup", {"token": token}) or {}
-        path = (looked_up.get("data") or {}).get("creation_path")
+        lookup = client.write("sys/wrapping/lookup", {"token": token}) or {}
+        path = (lookup.get("data") or {}).get("creation_path")
         if path != expected:
             raise NoCredentials(f"the wrapped secret id was created by {path}, not by {expected}: somebody may know it")
         secret = client.with_(token=token).write("sys/wrapping/unwrap") or {}
-        found = (secret.get("data") or {}).get("secret_id")
-        if not isinstance(found, str):
+        secret_id = (secret.get("data") or {}).get("secret_id")
+        if not isinstance(secret_id, str):
             raise NoCredentials("the wrapping token has no secret id in it")
-        return found
+        return secret_id
 
 
 @dataclass(slots=True, kw_only=True)
@@ -188,8 +196,10 @@ class Certificate(Method):
         return "login", {"name": self.name} if self.name else {}
 
     def client(self, client: Client) -> Client:
-        own = {name: getattr(self, name) for name in ("ca_cert", "client_cert", "client_key") if getattr(self, name)}
-        return client.with_(tls=client.settings.tls._replace(**own))
+        tls_overrides = {
+            name: getattr(self, name) for name in ("ca_cert", "client_cert", "client_key") if getattr(self, name)
+        }
+        return client.with_(tls=client.settings.tls._replace(**tls_overrides))
 
     def has_news(self) -> bool:
         return self.reload and bool(self.client_cert) and content(self.client_cert) not in ("", self.used)

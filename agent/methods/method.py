@@ -1,4 +1,4 @@
-"""What all methods have in common."""
+"""The base class of auto-auth methods."""
 
 from __future__ import annotations
 
@@ -12,32 +12,36 @@ CHECK_SECONDS = 1.0
 
 
 class NoCredentials(Exception):
-    """There is nothing to log in with. The message gives the reason."""
+    """No credentials are available for a login. The message gives the reason."""
 
 
 class Method:
-    """A way to log in. The base class has the defaults."""
+    """An auto-auth method, with default implementations."""
 
     required: tuple[str, ...] = ()
     """Directives that must not be empty."""
     check_seconds = CHECK_SECONDS
-    """How often to look for new credentials."""
+    """How often to poll for new credentials."""
 
     def problems(self) -> Iterator[str]:
-        """What is missing in the configuration."""
+        """Yield a message for each problem in the method's configuration."""
         table = directives(type(self))
         for name in self.required:
             if not getattr(self, table[name][0].name):
                 yield f"needs {name} in its config"
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        """The path below the mount, and the parameters. Raises NoCredentials, OSError and ClientError."""
+        """Return the login path, relative to the mount, and the request parameters.
+
+        An empty path means that the parameters contain an existing ``token``. Raises NoCredentials, OSError or
+        ClientError if the credentials cannot be obtained.
+        """
         raise NotImplementedError
 
     def client(self, client: Client) -> Client:
-        """The client for the login."""
+        """Return the client to log in with, which a method may adapt, for example with a TLS certificate."""
         return client
 
     def has_news(self) -> bool:
-        """Whether there are other credentials than at the last login."""
+        """Return whether the credentials have changed since the last login."""
         return False

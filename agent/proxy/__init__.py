@@ -1,4 +1,4 @@
-"""The listeners of an agent. They pass requests on to the server, with the agent's token if configured."""
+"""The agent's API proxy, which forwards requests to the server, with the auto-auth token if configured."""
 
 from .proxy import Proxy
 

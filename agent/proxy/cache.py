@@ -1,7 +1,7 @@
-"""Keeps answers with tokens and leases, and renews what they contain until it expires.
+"""Caches responses that contain tokens or leases, and renews those until they expire.
 
-Only what the agent knows is kept: tokens of logins through its listeners, and leases and tokens that were created with
-one of those or with the agent's own.
+Only tokens from logins through the agent's listeners are cached, along with the leases and tokens that were created
+with one of those or with the auto-auth token.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ _log = logging.getLogger("caveau.agent.cache")
 _REVOCATION = re.compile(
     r"/v1/(?:[^/]+/)*?((?:auth/token|sys/leases|sys)/revoke(?:-self|-accessor|-orphan|-prefix|-force)?(?:/.*)?)"
 )
-"""Matches the path of a revocation. The group has it without the namespace that it may begin with."""
-_RETRY = 5.0  # seconds after a renewal that failed
-_CHECK = 5.0  # seconds between two checks whether a token still exists
+"""Matches the path of a revocation request. The group captures it without the namespace prefix."""
+_RETRY = 5.0  # after a failed renewal
+_CHECK = 5.0  # minimum time between two checks whether a token still exists
 _MOST = 10_000
-"""Maximum number of answers. More are passed on without being kept."""
+"""When the cache is full, further responses are forwarded without being cached."""
 
 _SAVED = "answer/"
 _SAVED_FIELDS = "path", "namespace", "token", "first_ttl", "lease", "issued", "accessor"
@@ -45,7 +45,7 @@ class InvalidClear(Exception):
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    """``token`` has created what the answer contains: a ``lease``, or another token, ``issued``."""
+    """A cached response. ``token`` made the request, which created either a ``lease`` or another token, ``issued``."""
 
     reply: Reply = field(repr=False)
     path: str
@@ -61,16 +61,19 @@ class _Entry:
 
 
 class LeaseCache:
-    """``send`` sends a request to the server. Answers are ``saved`` for the next agent. When the cache forgets a
-    token, it also forgets its ``copies`` of static secrets. If not ``keeps``, it has only these."""
+    """The cache of responses with tokens and leases.
 
-    def __init__(self, send: Send, saved: Saved, copies: Copies, keeps: bool) -> None:
-        self._send, self._saved, self._copies, self._keeps, self.clock = send, saved, copies, keeps, Elapsed()
-        self._entries = {bytes.fromhex(name): _restored(found, self.clock()) for name, found in saved.named(_SAVED)}
-        self._own = str(saved.restored.get("token", {}).get("token") or "")  # the agent's token
+    ``send`` sends a request to the server. Entries are persisted in ``saved`` for the next agent run. Evicting a token
+    also evicts its static secrets from ``static_cache``. If ``cache_dynamic`` is false, no responses are cached here.
+    """
+
+    def __init__(self, send: Send, saved: Saved, static_cache: Copies, keeps: bool) -> None:
+        self._send, self._saved, self._copies, self._keeps, self.clock = send, saved, static_cache, keeps, Elapsed()
+        self._entries = {bytes.fromhex(name): _restored(record, self.clock()) for name, record in saved.named(_SAVED)}
+        self._own = str(saved.restored.get("token", {}).get("token") or "")
 
     def use(self, token: str) -> None:
-        """The agent has a new token. What the old one has created ends with it."""
+        """Switch to a new auto-auth token, and evict everything that the previous one created."""
         if self._own and token != self._own:
             self._copies.replace_token(self._own, token)
             self._evict_token(self._own)
@@ -83,7 +86,9 @@ class LeaseCache:
         return entry.reply.from_cache(self.clock() - entry.kept)
 
     def offer(self, key: bytes, path: str, headers: Mapping[str, str], token: str, body: bytes, reply: Reply) -> None:
-        """Keep an answer if it has a lease or a token. If it confirms a revocation, forget what was revoked."""
+        """Cache a response if it has a renewable lease or token. If it confirms a revocation, evict what was
+        revoked.
+        """
         if reply.status >= 300 or reply.rest is not None or len(reply.body) > LARGEST:
             return
         if revocation := _REVOCATION.fullmatch(unquote(path)):
@@ -98,9 +103,15 @@ class LeaseCache:
         issued, lease = str(auth.get("client_token") or ""), str(secret.get("lease_id") or "")
         ttl = float((auth if issued else secret).get("lease_duration") or 0)
         renewable = bool((auth if issued else secret).get("renewable"))
-        known = token == self._own != "" or any(token == each.issued != "" for each in self._entries.values())
+        is_managed = token == self._own != "" or any(token == cached.issued != "" for cached in self._entries.values())
         orphan = bool(issued) and (bool(auth.get("orphan")) or not token)
-        if not (issued or lease) or not renewable or not ttl or not (known or orphan) or len(self._entries) >= _MOST:
+        if (
+            not (issued or lease)
+            or not renewable
+            or not ttl
+            or not (is_managed or orphan)
+            or len(self._entries) >= _MOST
+        ):
             return
         now = self.clock()
         namespace = headers.get("X-Vault-Namespace", "").strip("/")
@@ -112,8 +123,11 @@ class LeaseCache:
         _log.debug("kept an answer", extra=values(path=path))
 
     async def doubt(self, token: str) -> None:
-        """The server has refused a request with this token. If somebody else has revoked it, forget the answer with it,
-        so that the application gets another one when it logs in again."""
+        """Check a token for which the server has denied a request.
+
+        If it was revoked elsewhere, evict its login response, so that the application gets a new token when it logs in
+        again.
+        """
         for key, entry in list(self._entries.items()):
             if entry.issued != token or not token or self.clock() < entry.checked + _CHECK:
                 continue
@@ -127,10 +141,11 @@ class LeaseCache:
 
     @property
     def due(self) -> float:
+        """The time at which the next entry must be renewed or evicted."""
         return min((entry.plan.due for entry in self._entries.values()), default=float("inf"))
 
     async def renew(self) -> None:
-        """Renew what is due, and forget what can no longer be renewed."""
+        """Renew the entries that are due, and evict those that can no longer be renewed."""
         now = self.clock()
         for key, entry in list(self._entries.items()):
             if entry.plan.due > now or self._entries.get(key) is not entry:
@@ -141,6 +156,7 @@ class LeaseCache:
                 self._saved.put(_SAVED + key.hex(), _saved(entry, self.clock()))  # with its new expiration time
 
     async def _renewed(self, entry: _Entry) -> bool:
+        """Renew an entry's token or lease and update its plan. Returns whether the entry should stay cached."""
         headers = _namespace(entry)
         if entry.issued:
             request = ("/v1/auth/token/renew-self", headers, entry.issued, b"{}")
@@ -161,7 +177,7 @@ class LeaseCache:
         return ttl > 0
 
     def _evict(self, keys: Iterable[bytes], children: bool = True) -> None:
-        """Forget answers, and those that the tokens in them have created."""
+        """Evict entries and, if ``children`` is set, everything that their tokens created."""
         for key in list(keys):
             if entry := self._entries.pop(key, None):
                 self._saved.remove(_SAVED + key.hex())
@@ -169,36 +185,39 @@ class LeaseCache:
                     self._evict_token(entry.issued)
 
     def _evict_token(self, token: str, children: bool = True) -> None:
+        """Evict a token, its leases and its static secrets and, if ``children`` is set, its child tokens."""
         self._copies.forget(token)
-        self._evict([key for key, each in self._entries.items() if each.issued == token], children)
-        self._evict([key for key, each in self._entries.items() if each.token == token and (children or each.lease)])
+        self._evict([key for key, entry in self._entries.items() if entry.issued == token], children)
+        self._evict([key for key, entry in self._entries.items() if entry.token == token and (children or entry.lease)])
 
-    def _matching(self, test: Callable[[_Entry], bool]) -> list[bytes]:
-        return [key for key, entry in self._entries.items() if test(entry)]
+    def _matching(self, predicate: Callable[[_Entry], bool]) -> list[bytes]:
+        """Return the keys of the entries that satisfy ``predicate``."""
+        return [key for key, entry in self._entries.items() if predicate(entry)]
 
     def _revoked(self, path: str, token: str, body: bytes) -> None:
-        given = json_object(body)
-        what = path.removeprefix("auth/").removeprefix("sys/").removeprefix("leases/")
-        what, _, rest = what.removeprefix("token/").partition("/")
-        if what == "revoke-self":
+        """Evict whatever a successful revocation request to ``path`` has revoked."""
+        params = json_object(body)
+        action = path.removeprefix("auth/").removeprefix("sys/").removeprefix("leases/")
+        action, _, rest = action.removeprefix("token/").partition("/")
+        if action == "revoke-self":
             self._evict_token(token)
-        elif what == "revoke-accessor":
-            self._evict(self._matching(lambda each: each.accessor == given.get("accessor") != ""))
+        elif action == "revoke-accessor":
+            self._evict(self._matching(lambda entry: entry.accessor == params.get("accessor") != ""))
         elif path.startswith("auth/token/"):
-            self._evict_token(str(given.get("token") or rest), children=what != "revoke-orphan")
-        elif what == "revoke":
-            lease = rest or given.get("lease_id")
-            self._evict(self._matching(lambda each: each.lease == lease))
+            self._evict_token(str(params.get("token") or rest), children=action != "revoke-orphan")
+        elif action == "revoke":
+            lease = rest or params.get("lease_id")
+            self._evict(self._matching(lambda entry: entry.lease == lease))
         else:  # revoke-prefix and revoke-force
-            self._evict(self._matching(lambda each: bool(each.lease) and each.lease.startswith(rest)))
+            self._evict(self._matching(lambda entry: bool(entry.lease) and entry.lease.startswith(rest)))
 
     def clear(self, body: bytes) -> None:
-        """Forget the answers that a request for ``cache-clear`` names. Raises InvalidClear."""
-        given = json_object(body)
-        kind, value = given.get("type"), given.get("value")
+        """Evict the entries that a ``cache-clear`` request selects. Raises InvalidClear if the request is invalid."""
+        params = json_object(body)
+        kind, value = params.get("type"), params.get("value")
         if not kind:
             raise InvalidClear("failed to parse clear input: no type provided")
-        namespace = str(given.get("namespace") or "").strip("/")
+        namespace = str(params.get("namespace") or "").strip("/")
         if kind == "all":
             self._evict(self._entries)
             self._copies.clear()
@@ -207,14 +226,14 @@ class LeaseCache:
             raise InvalidClear("no value(s) provided to clear corresponding cache entries")
         match kind:
             case "request_path":
-                self._evict(self._matching(lambda each: each.namespace == namespace and each.path.startswith(value)))
+                self._evict(self._matching(lambda entry: entry.namespace == namespace and entry.path.startswith(value)))
                 self._copies.clear(value, namespace)
             case "lease":
-                self._evict(self._matching(lambda each: each.lease == value))
+                self._evict(self._matching(lambda entry: entry.lease == value))
             case "token":
                 self._evict_token(value)
             case "token_accessor":
-                self._evict(self._matching(lambda each: each.accessor == value))
+                self._evict(self._matching(lambda entry: entry.accessor == value))
             case _:
                 raise InvalidClear("type must be request_path, lease, token, token_accessor or all")
 
@@ -224,7 +243,7 @@ def _namespace(entry: _Entry) -> dict[str, str]:
 
 
 def _saved(entry: _Entry, now: float) -> dict[str, Any]:
-    """An entry as JSON. Times are in seconds since the epoch."""
+    """Convert an entry to a JSON object. Times are in seconds since the epoch."""
     status, headers, body, _ = entry.reply
     reply = {"status": status, "headers": dict(headers), "body": body.decode("latin-1")}
     offset = time.time() - now
@@ -232,13 +251,13 @@ def _saved(entry: _Entry, now: float) -> dict[str, Any]:
     return {**{name: getattr(entry, name) for name in _SAVED_FIELDS}, "reply": reply, **times}
 
 
-def _restored(found: dict[str, Any], now: float) -> _Entry:
-    """The entry is renewed soon. If the server refuses that, it is forgotten."""
-    age = time.time() - found["kept"]
-    reply = found["reply"]
-    answer = Reply(reply["status"], reply["headers"], reply["body"].encode("latin-1"))
-    known = {name: found[name] for name in _SAVED_FIELDS if name in found}  # another version may have saved others
+def _restored(record: dict[str, Any], now: float) -> _Entry:
+    """Restore a persisted entry. It is due for renewal immediately, and is evicted if the server rejects that."""
+    age = time.time() - record["kept"]
+    reply = record["reply"]
+    response = Reply(reply["status"], reply["headers"], reply["body"].encode("latin-1"))
+    fields = {name: record[name] for name in _SAVED_FIELDS if name in record}  # another version may have saved others
     # Older versions did not save the expiration time.
-    remaining = found["expires"] - time.time() if "expires" in found else found["first_ttl"]
-    soon = Plan(now, True, now + remaining)
-    return _Entry(reply=answer, plan=soon, kept=now - age, **known)
+    remaining = record["expires"] - time.time() if "expires" in record else record["first_ttl"]
+    immediate_plan = Plan(now, True, now + remaining)
+    return _Entry(reply=response, plan=immediate_plan, kept=now - age, **fields)

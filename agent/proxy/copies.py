@@ -1,8 +1,8 @@
-"""Copies of static secrets, with which applications survive an outage of the server.
+"""A cache of static secrets, which lets applications survive a server outage.
 
-As long as the server answers, each request goes to it, so nobody gets an old value. A copy is only for the token that
-has read the secret. At regular intervals, it is read again with this token. So it stays current, and it ends when the
-token loses its permission. Each copy is refreshed and expires on its own: one that fails or hangs delays no other.
+While the server responds, every request goes to it, so clients never get stale values. An entry is served only to the
+token that read the secret. It is refreshed periodically with that token, so it stays current and is evicted when the
+token loses access. Entries refresh and expire independently: one that fails or hangs delays no other.
 """
 
 from __future__ import annotations
@@ -20,24 +20,26 @@ from .upstream import Reply, Unreachable, json_object, key_of
 
 _log = logging.getLogger("caveau.agent.cache")
 
-LARGEST = 64 << 10  # bytes of an answer that is kept
+LARGEST = 64 << 10  # larger responses are not cached
 _MOST = 1_000
-"""Maximum number of copies. The one that nobody has asked for the longest is replaced."""
-_TICKS = 10  # in each interval
+"""When the cache is full, the least recently used entry is evicted."""
+_TICKS = 10
 _CONCURRENT_REFRESHES = 16
 _REFRESH_TIMEOUT_SECONDS = 10.0
 _NAMESPACE_LOCKED = b"API access to this namespace has been locked"
 """This error has the status 503, but an administrator has denied access. Vault has no error code for it."""
 _READS = ("GET", "LIST")
 _WHERE = "/v1/sys/internal/ui/mounts/"
-"""``kv`` commands ask here for the version of the mount before they read the secret."""
+"""The ``kv`` commands query this path for the mount's version before they read the secret."""
 
 Send = Callable[[str, str, Mapping[str, str], str, bytes], Awaitable[Reply]]
 
 
 @dataclass(slots=True, eq=False)
 class _Copy:
-    """``headers``: those that make a difference. ``reply`` is None until the agent's new token has read the secret."""
+    """A cached static secret. ``headers`` are the request headers that affect the response. ``reply`` is None until the
+    agent's new token has read the secret.
+    """
 
     method: str
     target: str
@@ -51,27 +53,30 @@ class _Copy:
 
 
 class Copies:
-    """``send`` sends a request to the server once. Each secret is read again after ``interval`` seconds; 0 keeps no
-    copies. If that fails because of an outage, the copy remains if ``lasts``."""
+    """The static secret cache.
+
+    ``send`` sends a request without retries. Each secret is refreshed after ``interval`` seconds, and 0 disables the
+    cache. If a refresh fails because of an outage, the entry is kept only if ``optimistic`` is set.
+    """
 
     def __init__(self, send: Send, interval: float, lasts: bool) -> None:
         self._send, self._interval, self._lasts = send, interval, lasts
         self._clock = Elapsed()
-        self._copies: dict[bytes, _Copy] = {}  # those that were asked for last are at the end
-        # Copies that have failed before may hang again, so they wait in a queue of their own.
+        self._copies: dict[bytes, _Copy] = {}  # in LRU order, most recently used last
+        # Entries whose last refresh failed may hang again, so they have a separate semaphore.
         self._slots = {failed: asyncio.Semaphore(_CONCURRENT_REFRESHES) for failed in (False, True)}
 
     def get(self, key: bytes) -> Reply | None:
-        copy = self._copies.get(key)
-        if copy is None or copy.reply is None:
+        entry = self._copies.get(key)
+        if entry is None or entry.reply is None:
             return None
-        age = self._clock() - copy.read
-        return copy.reply.from_cache(age) if self._lasts or age <= self._interval else None
+        age = self._clock() - entry.read
+        return entry.reply.from_cache(age) if self._lasts or age <= self._interval else None
 
     def offer(
         self, key: bytes, method: str, target: str, headers: Mapping[str, str], token: str, body: bytes, reply: Reply
     ) -> None:
-        """Copy the answer to a request if it is a static secret. If it is a refusal, forget the copy."""
+        """Cache a response if it is a static secret. If the server denied the request, evict the entry."""
         if _is_invalid_token(reply):
             self.forget(token)
         if not self._interval or method not in _READS or body or _is_inconclusive(reply):
@@ -81,36 +86,40 @@ class Copies:
             if len(self._copies) >= _MOST:
                 del self._copies[next(iter(self._copies))]
             namespace = headers.get("X-Vault-Namespace", "")
-            sent = {"X-Vault-Namespace": namespace} if namespace else {}
-            self._copies[key] = _Copy(method, target, sent, token, reply, self._clock())
+            namespace_headers = {"X-Vault-Namespace": namespace} if namespace else {}
+            self._copies[key] = _Copy(method, target, namespace_headers, token, reply, self._clock())
 
     def forget(self, token: str) -> None:
-        """Forget what this token has read."""
-        self._keep(lambda copy: copy.token != token)
+        """Evict all secrets that were read with ``token``."""
+        self._keep(lambda entry: entry.token != token)
 
     def recheck(self) -> None:
-        """Refresh all copies soon, because a revocation may have affected their tokens, for example as children."""
-        for copy in self._copies.values():
-            copy.suspect = True
+        """Refresh all entries soon, because a revocation may have affected their tokens, for example as child
+        tokens.
+        """
+        for entry in self._copies.values():
+            entry.suspect = True
 
     def clear(self, path: str = "", namespace: str = "") -> None:
-        """Forget the secrets whose paths begin with ``path``."""
-        self._keep(lambda copy: not (copy.target.startswith(path) and (not path or _namespace(copy) == namespace)))
+        """Evict the secrets in ``namespace`` whose paths start with ``path``, or all secrets if ``path`` is empty."""
+        self._keep(lambda entry: not (entry.target.startswith(path) and (not path or _namespace(entry) == namespace)))
 
-    def _keep(self, test: Callable[[_Copy], bool]) -> None:
-        self._copies = {key: copy for key, copy in self._copies.items() if test(copy)}
+    def _keep(self, predicate: Callable[[_Copy], bool]) -> None:
+        self._copies = {key: entry for key, entry in self._copies.items() if predicate(entry)}
 
     def replace_token(self, old: str, new: str) -> None:
-        """The agent has logged in again. Read with its new token what the old one has read."""
-        for key, copy in list(self._copies.items()):
-            if copy.token == old:
+        """Transfer the entries of the previous auto-auth token to the new one, which must read them again before
+        use.
+        """
+        for key, entry in list(self._copies.items()):
+            if entry.token == old:
                 del self._copies[key]
-                key = key_of(copy.method, copy.target, copy.headers, new, b"")
+                key = key_of(entry.method, entry.target, entry.headers, new, b"")
                 due = self._clock() - self._interval
-                self._copies.setdefault(key, _Copy(copy.method, copy.target, copy.headers, new, None, due))
+                self._copies.setdefault(key, _Copy(entry.method, entry.target, entry.headers, new, None, due))
 
     async def run(self) -> None:
-        """Keep the copies current, until cancelled."""
+        """Refresh the cache periodically until cancelled."""
         rounds = tasks.Group()
         try:
             while self._interval:
@@ -120,65 +129,67 @@ class Copies:
             await tasks.end(*rounds)
 
     async def refresh(self) -> None:
-        """Read again the copies that are due, independently of each other."""
+        """Refresh the entries that are due, concurrently."""
         deadline = self._clock() - self._interval * (1 - 2 / _TICKS)
         due = {
-            key: copy
-            for key, copy in self._copies.items()
-            if (copy.read <= deadline or copy.suspect) and not copy.refreshing
+            key: entry
+            for key, entry in self._copies.items()
+            if (entry.read <= deadline or entry.suspect) and not entry.refreshing
         }
-        for copy in due.values():
-            copy.refreshing = True
-        await asyncio.gather(*(self._refresh(key, copy) for key, copy in due.items()))
+        for entry in due.values():
+            entry.refreshing = True
+        await asyncio.gather(*(self._refresh(key, entry) for key, entry in due.items()))
 
-    async def _refresh(self, key: bytes, copy: _Copy) -> None:
+    async def _refresh(self, key: bytes, entry: _Copy) -> None:
+        """Read one secret again, and update or evict its entry."""
         try:
-            async with self._slots[copy.failed]:
-                if self._copies.get(key) is not copy:
+            async with self._slots[entry.failed]:
+                if self._copies.get(key) is not entry:
                     return
-                copy.suspect = False
+                entry.suspect = False
                 async with asyncio.timeout(_REFRESH_TIMEOUT_SECONDS):
-                    reply = await self._send(copy.method, copy.target, copy.headers, copy.token, b"")
+                    reply = await self._send(entry.method, entry.target, entry.headers, entry.token, b"")
         except (Unreachable, TimeoutError):
             reply = Reply(503, {}, b"")
         finally:
-            copy.refreshing = False
-        if self._copies.get(key) is not copy:  # a client has read it in the meantime
+            entry.refreshing = False
+        if self._copies.get(key) is not entry:  # a client has read it in the meantime
             return
-        copy.failed = _is_inconclusive(reply)
-        if _is_static(copy.target, reply):
-            copy.reply, copy.read = reply, self._clock()
+        entry.failed = _is_inconclusive(reply)
+        if _is_static(entry.target, reply):
+            entry.reply, entry.read = reply, self._clock()
             return
-        # Only an outage extends the life of a copy. A rate limit does not, because whoever has a revoked token could
-        # keep it exhausted.
-        if copy.failed and ((self._lasts and is_outage(reply)) or self._clock() - copy.read <= self._interval):
+        # Only an outage extends the life of an entry. A rate limit does not, because the holder of a revoked token
+        # could keep the quota exhausted.
+        if entry.failed and ((self._lasts and is_outage(reply)) or self._clock() - entry.read <= self._interval):
             return
         del self._copies[key]
-        _log.info("forgot a secret", extra=values(path=copy.target, status=reply.status))
+        _log.info("forgot a secret", extra=values(path=entry.target, status=reply.status))
         if _is_invalid_token(reply):
-            self.forget(copy.token)
+            self.forget(entry.token)
 
 
 def is_outage(reply: Reply) -> bool:
-    """Whether the server has failed, or something else has answered in its place, such as a load balancer."""
+    """Return whether the server has failed, or an intermediary such as a load balancer has responded instead."""
     if reply.status >= 500:
         return _NAMESPACE_LOCKED not in reply.body
     return reply.status >= 400 and not json_object(reply.body)
 
 
 def _is_inconclusive(reply: Reply) -> bool:
-    """Whether a response leaves open if the token may still read the secret."""
+    """Return whether a response does not show if the token may still read the secret."""
     return is_outage(reply) or (reply.status < 500 and is_temporary(reply.status))
 
 
 def _is_invalid_token(reply: Reply) -> bool:
-    """Whether the server rejects the token itself, which has expired or was revoked, and not only this request."""
+    """Return whether the server rejects the token as expired or revoked, rather than denying only this request."""
     return reply.status == 403 and any(
-        "invalid token" in str(each) for each in json_object(reply.body).get("errors") or ()
+        "invalid token" in str(error) for error in json_object(reply.body).get("errors") or ()
     )
 
 
 def _is_static(target: str, reply: Reply) -> bool:
+    """Return whether a response is a cacheable KV secret or mount lookup."""
     if reply.status != 200 or reply.rest is not None or len(reply.body) > LARGEST:
         return False
     secret = json_object(reply.body)
@@ -186,5 +197,5 @@ def _is_static(target: str, reply: Reply) -> bool:
     return has_data and (secret.get("mount_type") == "kv" or target.startswith(_WHERE))
 
 
-def _namespace(copy: _Copy) -> str:
-    return copy.headers.get("X-Vault-Namespace", "").strip("/")
+def _namespace(entry: _Copy) -> str:
+    return entry.headers.get("X-Vault-Namespace", "").strip("/")

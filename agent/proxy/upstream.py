@@ -1,4 +1,4 @@
-"""Passes requests on to the server."""
+"""Forwards proxied requests to the server."""
 
 from __future__ import annotations
 
@@ -21,37 +21,38 @@ if TYPE_CHECKING:
 
     from aiohttp import ClientResponse, ClientSession
 
-_LONGEST = 1 << 20  # bytes; longer answers are passed on while they arrive
-_PAUSE = 1.0  # seconds before a request is tried again
+_LONGEST = 1 << 20  # larger responses are streamed
+_PAUSE = 1.0
 _CONNECT_SECONDS = 10.0
 _ENDLESS = "/sys/monitor"
 _SAFE = frozenset({"GET", "HEAD", "LIST", "SCAN", "OPTIONS"})
 _HOP = frozenset({"connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te", "trailer",
                   "transfer-encoding", "upgrade"})  # fmt: skip
-"""Headers that are only for the next hop (RFC 9110, section 7.6.1)."""
+"""Hop-by-hop headers (RFC 9110, section 7.6.1)."""
 _OWN = _HOP | {"host", "content-length", "accept-encoding", "expect", "x-vault-token", "authorization"}
 _NOT_ADDED = ("Accept-Encoding", "Content-Type", "User-Agent")
 """Headers that are only sent if the client has sent them."""
 _DECISIVE = ("X-Vault-Namespace", "X-Vault-Wrap-TTL")
-"""Headers that make a difference for the answer."""
+"""Request headers that affect the response."""
 _INDIFFERENT = _OWN | {
     "accept", "accept-charset", "accept-language", "cache-control", "content-type", "date", "pragma", "user-agent",
     "x-vault-forward", "x-vault-inconsistent", "x-vault-index", "x-vault-no-request-forwarding", "x-vault-request",
     "b3", "baggage", "traceparent", "tracestate", "x-b3-flags", "x-b3-parentspanid", "x-b3-sampled", "x-b3-spanid",
     "x-b3-traceid", "x-correlation-id", "x-request-id",
 }  # fmt: skip
-"""Headers that make no difference for the token or lease in an answer. Others may prove who the client is, such as
-X-Vault-MFA, and those that are passed on to plugins."""
+"""Headers that do not affect the token or lease in a response. Any other header may identify the client, such as
+X-Vault-MFA or one that is forwarded to a plugin.
+"""
 _ANSWERED = _HOP | {"content-length", "date", "server"}
 _REDIRECTS = frozenset({301, 302, 307, 308})
 
 
 class Unreachable(Exception):
-    """The server did not answer. The message gives the reason."""
+    """The server did not respond. The message gives the reason."""
 
 
 class TooLate(Unreachable):
-    """The server has the request, but did not answer in time. It may still do what was asked."""
+    """The server received the request but did not respond in time. It may still carry it out."""
 
 
 Sent = tuple[str, str, Mapping[str, str], str, bytes]
@@ -59,7 +60,7 @@ Sent = tuple[str, str, Mapping[str, str], str, bytes]
 
 
 class Reply(NamedTuple):
-    """``rest``: what follows the ``body``, if the answer is long or never ends."""
+    """A response from the server. If it is large or endless, ``rest`` streams the content after ``body``."""
 
     status: int
     headers: Mapping[str, str]
@@ -67,34 +68,41 @@ class Reply(NamedTuple):
     rest: AsyncIterator[bytes] | None = None
 
     def from_cache(self, age: float) -> Reply:
-        """The same answer, ``age`` seconds later."""
+        """Return this response with the headers of a cache hit that is ``age`` seconds old."""
         return self._replace(headers={**self.headers, "X-Cache": "HIT", "Age": str(int(age))})
 
 
 def key_of(method: str, target: str, headers: Mapping[str, str], token: str, body: bytes) -> bytes:
-    """Identifies a request for a static secret. Equal requests can have the same answer."""
+    """Return the cache key of a request for a static secret. Requests with the same key can share a response."""
     parts = [method, target, *(headers.get(name, "") for name in _DECISIVE), token]
     return hashlib.sha256(b"\0".join([*(part.encode(errors="replace") for part in parts), body])).digest()
 
 
 def exact_key_of(method: str, target: str, headers: Mapping[str, str], token: str, body: bytes) -> bytes:
-    """Identifies a request that may create a token or a lease. Only equal requests get the same one."""
-    more = sorted(f"{name.lower()}:{value}" for name, value in headers.items() if name.lower() not in _INDIFFERENT)
-    return key_of(method, target, headers, token, "\0".join([*more, ""]).encode(errors="replace") + body)
+    """Return the cache key of a request that may create a token or lease. It covers every header that could identify
+    the client.
+    """
+    extra_headers = sorted(
+        f"{name.lower()}:{value}" for name, value in headers.items() if name.lower() not in _INDIFFERENT
+    )
+    return key_of(method, target, headers, token, "\0".join([*extra_headers, ""]).encode(errors="replace") + body)
 
 
 def json_object(body: bytes) -> dict[str, Any]:
-    """The JSON object in a body. Empty if there is none."""
+    """Parse a body as a JSON object. Returns an empty dict if it is not one."""
     try:
-        found = json.loads(body) if body else None
+        parsed = json.loads(body) if body else None
     except (ValueError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return parsed if isinstance(parsed, dict) else {}
 
 
 class Upstream:
-    """``attempts``: how often a request is tried, if the server is sealed or cannot be reached. ``timeout``: how many
-    seconds to wait for the next part of an answer."""
+    """The proxy's HTTP client for the server.
+
+    A request is tried up to ``attempts`` times while the server is sealed or unreachable. ``timeout`` is how many
+    seconds to wait for the next part of a response.
+    """
 
     def __init__(
         self, address: Address, tls: TLS, attempts: int, keep_alive: bool = True, timeout: float = DEFAULT_TIMEOUT
@@ -103,11 +111,12 @@ class Upstream:
         self._address, self._tls, self._attempts, self._keep_alive = address, tls, attempts, keep_alive
         self._session: ClientSession | None = None
         self._context: SSLContext | None = None
-        self._proxies: dict[str, Proxy | None] = {}  # by server, because finding out takes long
+        self._proxies: dict[str, Proxy | None] = {}  # cached by server, because the lookup is slow
 
     def _opened(self) -> ClientSession:
+        """Return the aiohttp session, creating it on first use."""
         if self._session is None:
-            import aiohttp  # takes long to import, and most agents have no listener
+            import aiohttp  # slow to import, and most agents have no listener
 
             connector: aiohttp.BaseConnector
             if self._address.scheme == "unix":
@@ -120,7 +129,9 @@ class Upstream:
         return self._session
 
     def _proxy(self, server: str) -> Proxy | None:
-        """The HTTP proxy in the environment, if it is for this server. Raises TransportError."""
+        """Return the HTTP proxy that the environment sets for ``server``. Raises TransportError if the setting is
+        invalid.
+        """
         if server not in self._proxies:
             self._proxies[server] = None if self._address.scheme == "unix" else proxy_for(parse_address(server))
         return self._proxies[server]
@@ -132,28 +143,32 @@ class Upstream:
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], token: str, body: bytes, attempts: int = 0
     ) -> Reply:
-        """Send a request. ``target`` is the encoded path with its query, and ``attempts`` replaces those of the
-        configuration. Raises Unreachable."""
+        """Send a request, and retry it after transient errors. Raises Unreachable if there is no response.
+
+        ``target`` is the encoded path with its query. ``attempts`` overrides the configured number of attempts.
+        """
         attempts = attempts or self._attempts
         # A header can have several lines, such as ``X-Vault-MFA`` with two factors.
-        sent = CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _OWN)
-        sent.setdefault("X-Vault-Request", "true")
+        request_headers = CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _OWN)
+        request_headers.setdefault("X-Vault-Request", "true")
         if token:
-            sent["X-Vault-Token"] = token
+            request_headers["X-Vault-Token"] = token
         for attempt in range(attempts):
-            last = attempt + 1 == attempts
+            is_last = attempt + 1 == attempts
             try:
-                reply = await self._once(method, f"{self._address.text}{self._address.prefix}{target}", sent, body)
+                reply = await self._once(
+                    method, f"{self._address.text}{self._address.prefix}{target}", request_headers, body
+                )
             except TooLate:
                 raise
             except Unreachable:
                 self._context = None  # the certificates may have been replaced
-                if last:
+                if is_last:
                     raise
             else:
-                # The server has refused the request, and done nothing. After other errors, only reads are repeated.
-                passing = reply.status in (412, 503) or (reply.status in (500, 502, 504) and method in _SAFE)
-                if last or not passing:
+                # With 412 and 503, the server has done nothing. After other errors, only reads are safe to retry.
+                is_retryable = reply.status in (412, 503) or (reply.status in (500, 502, 504) and method in _SAFE)
+                if is_last or not is_retryable:
                     return reply
             await asyncio.sleep(spread(_PAUSE))
         raise AssertionError("unreachable")
@@ -161,75 +176,84 @@ class Upstream:
     async def _once(
         self, method: str, address: str, headers: Mapping[str, str], body: bytes, redirects: int = 1
     ) -> Reply:
-        """Send a request once. A standby may redirect it to the active node, which the client may not be able to reach,
-        and for which it would not have the agent's token."""
+        """Send a request without retries.
+
+        A standby's redirect to the active node is followed here, because the client may be unable to reach that node
+        and would not have the agent's token for it.
+        """
         import aiohttp
         from yarl import URL
 
         url = URL(address, encoded=True)
-        silence = None if url.path.endswith(_ENDLESS) else self._silence
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_SECONDS, sock_read=silence)
+        read_timeout = None if url.path.endswith(_ENDLESS) else self._silence
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_SECONDS, sock_read=read_timeout)
         try:
             if self._context is None and url.scheme == "https":
                 self._context = self._tls.context()
                 accept_short_wildcards(self._context, self._tls.server_name or url.host or "")
-            through: dict[str, Any] = {}
+            proxy_options: dict[str, Any] = {}
             if proxy := self._proxy(str(url.origin())):
-                through["proxy"] = URL.build(scheme="http", host=proxy.address.host, port=proxy.address.port)
+                proxy_options["proxy"] = URL.build(scheme="http", host=proxy.address.host, port=proxy.address.port)
                 if url.scheme == "https":
-                    through["proxy_headers"] = proxy.headers
-                else:  # the proxy gets the request itself
+                    proxy_options["proxy_headers"] = proxy.headers
+                else:  # plain HTTP is sent to the proxy, without a tunnel
                     headers = CIMultiDict(headers)
                     headers.update(proxy.headers)
-            answer = await self._opened().request(
+            response = await self._opened().request(
                 method, url, headers=headers, data=body or None, allow_redirects=False, timeout=timeout,
                 ssl=self._context or True,
-                server_hostname=self._tls.server_name or None, skip_auto_headers=_NOT_ADDED, **through,
+                server_hostname=self._tls.server_name or None, skip_auto_headers=_NOT_ADDED, **proxy_options,
             )  # fmt: skip
-            begun, ended = await _beginning(answer)
+            prefix, is_complete = await _beginning(response)
         except aiohttp.ConnectionTimeoutError:
             raise Unreachable("no connection in time") from None
         except TimeoutError:
             raise TooLate("no answer in time") from None
         except (aiohttp.ClientError, OSError, ValueError, TransportError) as error:
             raise Unreachable(str(error) or type(error).__name__) from None
-        there = answer.headers.get("Location", "")
-        if redirects and answer.status in _REDIRECTS and ended and there.startswith((f"{url.scheme}://", "https://")):
-            return await self._once(method, there, headers, body, redirects - 1)
-        kept = {name: value for name, value in answer.headers.items() if name.lower() not in _ANSWERED}
-        if ended:
-            answer.release()
-            return Reply(answer.status, kept, begun)
-        return Reply(answer.status, kept, b"", _pieces(answer, begun))
+        location = response.headers.get("Location", "")
+        if (
+            redirects
+            and response.status in _REDIRECTS
+            and is_complete
+            and location.startswith((f"{url.scheme}://", "https://"))
+        ):
+            return await self._once(method, location, headers, body, redirects - 1)
+        response_headers = {name: value for name, value in response.headers.items() if name.lower() not in _ANSWERED}
+        if is_complete:
+            response.release()
+            return Reply(response.status, response_headers, prefix)
+        return Reply(response.status, response_headers, b"", _pieces(response, prefix))
 
 
-async def _beginning(answer: ClientResponse) -> tuple[bytes, bool]:
-    """The answer, or its beginning if it is long or an endless log. Returns whether that is all."""
+async def _beginning(response: ClientResponse) -> tuple[bytes, bool]:
+    """Read the response body, or only its start if it is large or a log stream. Also returns whether it is complete."""
     content = bytearray()
-    endless = answer.url.path.endswith(_ENDLESS) and answer.status == 200
+    endless = response.url.path.endswith(_ENDLESS) and response.status == 200
     while not endless and len(content) <= _LONGEST:
-        if not (piece := await answer.content.readany()):
+        if not (chunk := await response.content.readany()):
             return bytes(content), True
-        content += piece
+        content += chunk
     return bytes(content), False
 
 
-async def _pieces(answer: ClientResponse, begun: bytes) -> AsyncIterator[bytes]:
+async def _pieces(response: ClientResponse, prefix: bytes) -> AsyncIterator[bytes]:
+    """Yield ``prefix`` and then the rest of the response body, with an empty chunk for each idle second."""
     import aiohttp
 
-    yield begun
+    yield prefix
     try:
         while True:
             try:
                 async with asyncio.timeout(1.0):
-                    piece = await answer.content.readany()
+                    chunk = await response.content.readany()
             except TimeoutError:
-                yield b""  # lets the listener notice that the client has gone
+                yield b""  # lets the listener detect that the client has disconnected
                 continue
-            if not piece:
+            if not chunk:
                 return
-            yield piece
+            yield chunk
     except (aiohttp.ClientError, OSError):
         raise ConnectionResetError("the server has closed the connection") from None
     finally:
-        answer.close()
+        response.close()

@@ -1,8 +1,7 @@
-"""The ``aws`` secrets engine: access to AWS for a limited time, and access keys that change.
+"""The ``aws`` secrets engine: dynamic AWS credentials, and rotation of access keys.
 
-``config`` stores how AWS is reached, and ``roles`` what may be requested. ``credentials`` answers requests: with an IAM
-user (``users``), or with temporary credentials (``sessions``). ``static_roles`` replaces the access keys of an existing
-user on time.
+``config`` stores the connection settings, and ``roles`` defines what may be requested. ``credentials`` issues IAM users
+(``users``) or temporary STS credentials (``sessions``). ``static_roles`` rotates the access keys of existing users.
 """
 
 from .aws import Aws

@@ -1,4 +1,4 @@
-"""Takes over the configuration, roles and access keys of Vault and OpenBao. AWS is not asked anything."""
+"""Migrates the configuration, roles and access keys from Vault and OpenBao, without calling AWS."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ _DURATIONS = ("default_sts_ttl", "identity_token_ttl", "max_sts_ttl", "rotation_
 
 
 async def adopt(engine: Aws, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of an ``aws`` mount from ``old`` to ``new``, and report what cannot be migrated."""
     if stored := old.json("config/root"):
         with reported(new, "config/root"):
             config = _settings(Root, stored).scheduled(Root(), engine.clock.time())
@@ -32,23 +33,23 @@ async def adopt(engine: Aws, old: OldMount, new: NewMount) -> None:
     if stored := old.json("config/lease"):
         with reported(new, "config/lease"):
             await new.put(LEASE, Lifetime(seconds(stored["Lease"]), seconds(stored["LeaseMax"])).dump())
-    for place in old.keys("policy/"):  # of the first versions
-        with reported(new, f"roles/{place.removeprefix('policy/')}"):
-            text = (old.get(place) or b"").decode()
-            await new.put(f"role/{place.removeprefix('policy/')}", Role.of_legacy(text).dump())
-    for place in old.keys("role/"):
-        with reported(new, f"roles/{place.removeprefix('role/')}"):
-            stored = old.json(place)
-            report_unknown(new, f"roles/{place.removeprefix('role/')}", stored, _KNOWN)
-            await new.put(place, _role(stored).dump())
-    for place in old.keys("static-roles/"):
-        name = place.removeprefix("static-roles/")
-        with reported(new, place):
-            role = _static_role(old.json(place), old.json(f"static-creds/{name}"), engine.clock.time())
+    for key in old.keys("policy/"):  # the format of early Vault versions
+        with reported(new, f"roles/{key.removeprefix('policy/')}"):
+            text = (old.get(key) or b"").decode()
+            await new.put(f"role/{key.removeprefix('policy/')}", Role.of_legacy(text).dump())
+    for key in old.keys("role/"):
+        with reported(new, f"roles/{key.removeprefix('role/')}"):
+            stored = old.json(key)
+            report_unknown(new, f"roles/{key.removeprefix('role/')}", stored, _KNOWN)
+            await new.put(key, _role(stored).dump())
+    for key in old.keys("static-roles/"):
+        name = key.removeprefix("static-roles/")
+        with reported(new, key):
+            role = _static_role(old.json(key), old.json(f"static-creds/{name}"), engine.clock.time())
             await new.run(partial(engine.keep_static_role, name=name, old=StaticRole(), new=role))
-    for place in old.keys("wal/"):
+    for key in old.keys("wal/"):
         with reported(new, "creds"):
-            user = ((old.json(place) or {}).get("data") or {}).get("UserName")
+            user = ((old.json(key) or {}).get("data") or {}).get("UserName")
             if user:
                 new.leave("creds", f"a request was interrupted: if AWS has the user {user}, delete it there")
 
@@ -57,13 +58,13 @@ async def _keep_config(view: View, engine: Aws, config: Root) -> None:
     engine.keep(view, Root(), config)
 
 
-def _settings(kind: type[S], stored: Mapping[str, Any], **more: Any) -> S:
-    """The settings that have the same names there and here."""
-    given = {name: stored[name] for name in kind.specs() if stored.get(name) is not None}
+def _settings(settings_class: type[S], stored: Mapping[str, Any], **extra: Any) -> S:
+    """Build and validate settings from the stored fields that have the same names in Vault, plus ``extra``."""
+    fields = {name: stored[name] for name in settings_class.specs() if stored.get(name) is not None}
     for name in _DURATIONS:
-        if given.get(name, 0) >= _SECOND:
-            given[name] = seconds(given[name])
-    settings = kind(**tuples(given | more))
+        if fields.get(name, 0) >= _SECOND:
+            fields[name] = seconds(fields[name])
+    settings = settings_class(**tuples(fields | extra))
     settings.check()
     return settings
 
@@ -76,7 +77,7 @@ def _role(stored: Mapping[str, Any]) -> Role:
 
 
 def _static_role(stored: Mapping[str, Any], key: Mapping[str, Any], now: float) -> StaticRole:
-    own = {"id": stored.get("id") or "", "access_key": key["access_key"], "secret_key": key["secret_key"]}
-    role = _settings(StaticRole, stored, **own)
+    key_fields = {"id": stored.get("id") or "", "access_key": key["access_key"], "secret_key": key["secret_key"]}
+    role = _settings(StaticRole, stored, **key_fields)
     expires = moment(key.get("expiration")) or role.following(now)
-    return _settings(StaticRole, stored, **own, due=max(expires, now))
+    return _settings(StaticRole, stored, **key_fields, due=max(expires, now))

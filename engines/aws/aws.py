@@ -10,9 +10,9 @@ from .static_roles import StaticRoleRoutes
 
 
 class Aws(CredentialRoutes, StaticRoleRoutes):
-    """Give out access to AWS for a limited time, and replace the access keys of existing users.
+    """Generate dynamic AWS credentials, and rotate the access keys of existing IAM users.
 
-    IAM users that were created on demand are removed when their lease ends.
+    IAM users that were created on demand are deleted when their lease expires or is revoked.
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:

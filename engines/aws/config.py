@@ -1,4 +1,4 @@
-"""How to reach AWS, and for how long users exist: ``config/root`` and ``config/lease``."""
+"""The AWS connection settings and the lease of IAM users: ``config/root`` and ``config/lease``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ USERNAMES = (
     '{{printf "vault-%s-%s-%s" (printf "%s-%s" .DisplayName .PolicyName | truncate 42) (unix_time) (random 20)'
     " | truncate 64}}{{end}}"
 )
-"""The names that Vault gives, too."""
+"""The default username template, the same as Vault's."""
 
 _NO_FEDERATION = (
     "identity_token_audience has no effect: Caveau has no workload identity federation. Without access_key, the "
@@ -57,10 +57,11 @@ class Root(AwsConfig):
         return partition_of(self.home_region)
 
     def endpoints(self) -> Sequence[tuple[str, str]]:
-        fallback = [("sts_fallback_endpoints", each) for each in self.sts_fallback_endpoints]
+        fallback = [("sts_fallback_endpoints", endpoint) for endpoint in self.sts_fallback_endpoints]
         return [*AwsConfig.endpoints(self), *fallback]
 
     def sts_places(self, partition_name: str) -> list[tuple[str, str]]:
+        """Return the STS endpoints to try, in order, each with its region."""
         region = self.sts_region or self.home_region
         first = url(self.sts_endpoint) or f"https://{regional_host('sts', region)}"
         return [(first, region), *zip(map(url, self.sts_fallback_endpoints), self.sts_fallback_regions, strict=True)]
@@ -77,7 +78,9 @@ class Root(AwsConfig):
 
 
 def username(template: str, kind: str, display_name: str, role: str, now: float) -> str:
-    """Return the name of a new user or session. ``kind``: IAM or STS. Raises InvalidRequest."""
+    """Generate the name of a new user or session. ``kind`` is IAM or STS. Raises InvalidRequest if the template
+    fails.
+    """
     return render(template or USERNAMES, {"Type": kind, "DisplayName": display_name, "PolicyName": role}, now)
 
 
@@ -104,7 +107,7 @@ class ConfigRoutes(AwsRoot[Root]):
 
     @read("config/root")
     async def read_root(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how AWS is reached, without the secret key."""
+        """Read the AWS connection settings. The secret key is not returned."""
         return existing(await self.config(req.storage)).wire()
 
     async def is_configured(self, req: Request, p: Params) -> bool:
@@ -112,7 +115,7 @@ class ConfigRoutes(AwsRoot[Root]):
 
     @update("config/root", exists="is_configured")
     async def write_root(self, req: Request, p: RootParams) -> Response | None:
-        """Set how AWS is reached. A change affects only the settings in the request."""
+        """Configure the connection to AWS. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Root()
         config = old.written(p, self.clock.time())
         self.keep(req.storage, old, config)
@@ -126,14 +129,14 @@ class ConfigRoutes(AwsRoot[Root]):
 
     @read("config/lease")
     async def read_lease(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show for how long IAM users exist."""
+        """Read the default and maximum lease durations of IAM users."""
         if await req.storage.get(LEASE) is None:
             raise NotFound
         return {name: format_duration(value) for name, value in (await self.lifetime(req.storage)).wire().items()}
 
     @update("config/lease")
     async def write_lease(self, req: Request, p: LifetimeParams) -> None:
-        """Set for how long IAM users exist."""
+        """Set the default and maximum lease durations of IAM users."""
         for name in Lifetime.specs():
             if name not in p.given:
                 raise InvalidRequest(f"'{name}' is a required parameter")

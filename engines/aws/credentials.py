@@ -1,4 +1,4 @@
-"""Access to AWS for a limited time: ``creds`` and ``sts``."""
+"""Dynamic AWS credentials: ``creds`` and ``sts``."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from . import sessions, users
 from .config import ConfigRoutes, Root, username
 from .roles import ASSUMED, FEDERATION, SESSION, USER, AwsRoles, Role
 
-_CREATE = "aws/creds-create"  # the type of event
+_CREATE = "aws/creds-create"
 _LONGEST_NAME = 64  # of a user or session
 _HOUR = 3600
-_SOON = 600  # seconds in which a request has ended, even if clocks differ
+_SOON = 600  # allows for request duration and clock skew
 
 
 class CredentialParams(RoleName):
@@ -35,17 +35,17 @@ class CredentialParams(RoleName):
 class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._refused = set[str]()  # users that IAM has not created, because it refused to
+        self._refused = set[str]()  # users whose creation IAM rejected
 
     @read("creds/{name:account}", writes=True, external=True)
     @update("creds/{name:account}", external=True)
     @read("sts/{name:account}", writes=True, external=True)
     @update("sts/{name:account}", external=True)
     async def create_credentials(self, req: Request, p: CredentialParams) -> Response:
-        """Create credentials for AWS.
+        """Generate AWS credentials.
 
-        The paths creds and sts do the same, except for roles that were created with policy or arn. An IAM user is
-        removed when its lease ends. Temporary credentials end by themselves.
+        The creds and sts paths are equivalent, except for roles that were created with policy or arn. An IAM user is
+        deleted when its lease expires or is revoked. Temporary credentials expire automatically.
         """
         with telling_failure(self.system, [_CREATE], req.path, {"name": p.name}):
             response = await self._create_credentials(req, p)
@@ -63,8 +63,8 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
 
         if kind == USER:
             return await self._create_user(req, p.name, role, api, new_name("IAM"))
-        longest = self.system.max_ttl()
-        ttl = min(p.ttl or role.default_sts_ttl or _HOUR, role.max_sts_ttl or longest, longest)
+        mount_max_ttl = self.system.max_ttl()
+        ttl = min(p.ttl or role.default_sts_ttl or _HOUR, role.max_sts_ttl or mount_max_ttl, mount_max_ttl)
         if kind == ASSUMED:
             session = _normal(p.role_session_name) or new_name("IAM")
             data = await sessions.assume(api, role, _arn(role, p), session[:_LONGEST_NAME], ttl)
@@ -75,13 +75,17 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         return Response(data, lease=Lease("sts", data["ttl"], renewable=False))
 
     async def _role_and_api(self, view: View, name: str) -> tuple[Role, AwsApi[Root]]:
-        """This is not read in the transaction of the request, which would fail if the configuration changed."""
+        """Load a role and the API client. Raises InvalidRequest if the role does not exist.
+
+        Call this outside the request's transaction, which would fail if the configuration changed.
+        """
         role = await self.role(view, name)
         if role is None:
             raise InvalidRequest(f'Role "{name}" not found')
         return role, await self.api(view)
 
     async def _create_user(self, req: Request, name: str, role: Role, api: AwsApi[Root], user: str) -> Response:
+        """Create the IAM user ``user`` for the role ``name``, and return its access key with a lease."""
         if len(user) > _LONGEST_NAME:
             raise InvalidRequest(
                 f"username_template makes a name with more than {_LONGEST_NAME} characters: use truncate"
@@ -102,12 +106,13 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         return Response(data, lease=await self._lasting(Lease("creds", internal={"username": user, "role": name})))
 
     async def _lasting(self, lease: Lease) -> Lease:
+        """Return the lease with the TTL and maximum TTL from ``config/lease``."""
         lifetime = await self.system.transact(self.lifetime)
         return replace(lease, ttl=lifetime.lease, max_ttl=lifetime.lease_max)
 
     @renew("creds")
     async def extend_user(self, req: Request, lease: Lease, increment: int) -> Lease:
-        if "role" in lease.internal:  # older leases do not know it
+        if "role" in lease.internal:  # older leases do not record the role
             await self.role_to_renew(req.storage, lease.internal["role"])
         return await self._lasting(lease)
 
@@ -117,17 +122,17 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
 
     @revoke("sts")
     async def leave_session(self, req: Request, lease: Lease) -> None:
-        """Nobody can end temporary credentials."""
+        """Do nothing, because STS credentials cannot be revoked."""
 
     async def recover(self, req: Request, intent: Intent) -> None:
         if intent.kind == "creds" and intent.details["username"] in self._refused:
-            self._refused.remove(intent.details["username"])  # there may be a user with this name, but it is not ours
+            self._refused.remove(intent.details["username"])  # an existing user with this name is not ours
         else:
             await super().recover(req, intent)
 
     @recovers("creds")
     async def undo_creation(self, req: Request, intent: Intent) -> None:
-        """Remove the user of a request that has failed, unless it was there before."""
+        """Delete the IAM user of a failed request, unless it existed before the request."""
         user = intent.details["username"]
         api = await self.system.transact(self.api)
         created = await users.created(api, user)
@@ -136,10 +141,15 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
 
 
 def _kind(role: Role, *, is_sts: bool) -> str:
-    """Return which credentials a request is for. Through ``sts``, roles of old clients must not give a user, which
-    could have more permissions. Raises InvalidRequest."""
-    wanted = (ASSUMED, FEDERATION, SESSION) if is_sts else (USER,)
-    kinds = [each for each in role.credential_types if each in wanted or not role.legacy]
+    """Return the credential type for a request.
+
+    Legacy roles must not issue an IAM user through ``sts``, because it could have more permissions. Raises
+    InvalidRequest if the role has no type for the path.
+    """
+    allowed = (ASSUMED, FEDERATION, SESSION) if is_sts else (USER,)
+    kinds = [
+        credential_type for credential_type in role.credential_types if credential_type in allowed or not role.legacy
+    ]
     if not kinds:
         path, kind = ("sts" if is_sts else "creds"), role.credential_types[0]
         raise InvalidRequest(
@@ -149,7 +159,7 @@ def _kind(role: Role, *, is_sts: bool) -> str:
 
 
 def _arn(role: Role, p: CredentialParams) -> str:
-    """Return which role of AWS to assume. Raises InvalidRequest."""
+    """Return the ARN of the AWS role to assume. Raises InvalidRequest if it is ambiguous or not allowed."""
     if not p.role_arn and len(role.role_arns) != 1:
         raise InvalidRequest("did not supply a role_arn parameter and unable to determine one")
     if p.role_arn and p.role_arn not in role.role_arns:
@@ -158,5 +168,5 @@ def _arn(role: Role, p: CredentialParams) -> str:
 
 
 def _normal(name: str) -> str:
-    """Return a name with the characters that AWS allows."""
+    """Replace the characters that AWS does not allow in a name with underscores."""
     return re.sub(r"[^a-zA-Z0-9+=,.@_-]", "_", name)

@@ -29,14 +29,15 @@ _ONLY = {
     "policy_arns": (USER, ASSUMED, FEDERATION),
     "iam_groups": (USER, ASSUMED, FEDERATION),
 }
-"""For which types a setting is allowed."""
+"""The credential types for which each setting is allowed."""
 _LEGACY = "policy and arn are old parameters: use policy_document, policy_arns or role_arns, with a credential_type"
 
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    """A role as stored. ``legacy``: it was created with ``policy`` or ``arn``. Then it can have two types, and the path
-    of a request decides."""
+    """A stored role. ``legacy`` means that it was created with ``policy`` or ``arn``. Such a role can have two
+    credential types, and the request path selects one.
+    """
 
     credential_types: tuple[str, ...] = ()
     role_arns: Annotated[tuple[str, ...], Field("Roles of AWS that may be assumed.")] = ()
@@ -66,7 +67,7 @@ class Role(Settings):
 
     @classmethod
     def of_legacy(cls, text: str) -> Role:
-        """Return the role for an old ``policy`` or ``arn``. Raises InvalidRequest."""
+        """Build a role from the deprecated ``policy`` or ``arn`` parameter. Raises InvalidRequest if it is invalid."""
         if not text.startswith("arn:"):
             return cls((USER, FEDERATION), policy_document=compact(text), legacy=True)
         kind = text.split(":", 5)[-1].partition("/")[0]
@@ -90,16 +91,16 @@ class Role(Settings):
             raise InvalidRequest("permissions_boundary_arn must be the ARN of a policy")
 
     def warnings(self) -> list[str]:
-        found = []
+        warnings = []
         if self.legacy:
-            found.append(_LEGACY)
+            warnings.append(_LEGACY)
         elif self.credential_types == (ASSUMED,) and not self.role_arns:
-            found.append("role_arns is missing: until it is set, nobody gets credentials.")
+            warnings.append("role_arns is missing: until it is set, nobody gets credentials.")
         elif self.credential_types == (USER,) and not (self.policy_document or self.policy_arns or self.iam_groups):
-            found.append("New users have no permissions: set policy_arns, policy_document or iam_groups.")
+            warnings.append("New users have no permissions: set policy_arns, policy_document or iam_groups.")
         if self.mfa_serial_number and SESSION not in self.credential_types:
-            found.append("mfa_serial_number has no effect: only a session_token needs codes of this device.")
-        return found
+            warnings.append("mfa_serial_number has no effect: only a session_token needs codes of this device.")
+        return warnings
 
     def wire(self) -> dict[str, Any]:
         return {"credential_type": ",".join(self.credential_types), **Settings.wire(self)}
@@ -117,7 +118,7 @@ class AwsRoles(RoleRoutes[Role]):
 
     @update("roles/{name:account}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or change a role. Settings that are missing stay as they are."""
+        """Create or update a role. Settings that are omitted keep their values."""
         if old := p.policy or p.arn:
             role = _legacy_role(p, old)
         else:
@@ -133,7 +134,7 @@ class AwsRoles(RoleRoutes[Role]):
 
 
 def _legacy_role(p: RoleParams, text: str) -> Role:
-    """Raises InvalidRequest."""
+    """Build a role from ``policy`` or ``arn``. Raises InvalidRequest if any other setting is present."""
     if p.policy and p.arn:
         raise InvalidRequest("only one of policy or arn should be provided")
     others = sorted(name for name in p.given - {"name", "policy", "arn"} if getattr(p, name))
@@ -143,7 +144,10 @@ def _legacy_role(p: RoleParams, text: str) -> Role:
 
 
 def compact(document: str) -> str:
-    """Return a policy without blanks between its parts, which count for the limits of AWS. Raises InvalidRequest."""
+    """Minify a policy document, because whitespace counts toward AWS's size limits.
+
+    Raises InvalidRequest if it is not a JSON object.
+    """
     try:
         parsed = loads(document.encode())
     except ValueError:

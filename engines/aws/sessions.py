@@ -1,4 +1,4 @@
-"""Temporary credentials of STS. They end by themselves, and nobody can end them earlier."""
+"""Temporary STS credentials. They expire automatically and cannot be revoked earlier."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ from .config import Root
 from .roles import Role, compact
 from .users import tags
 
-_VERSION = "2012-10-17"  # of the policy language
+_VERSION = "2012-10-17"
 _LONGEST_NAME = 32  # of a federated user
 
 
 async def assume(api: AwsApi[Root], role: Role, arn: str, session: str, ttl: int) -> dict[str, Any]:
-    """Return the credentials of a role. ``session``: the name of the session. ``ttl``: in seconds. Raises
-    InvalidRequest."""
+    """Call AssumeRole, and return the credentials. ``session`` is the session name, and ``ttl`` is in seconds.
+
+    Raises InvalidRequest on failure.
+    """
     external = {"ExternalId": role.external_id} if role.external_id else {}
     result = await api.sts(
         "AssumeRole", RoleArn=arn, RoleSessionName=session, DurationSeconds=str(ttl),
@@ -30,7 +32,10 @@ async def assume(api: AwsApi[Root], role: Role, arn: str, session: str, ttl: int
 
 
 async def federate(api: AwsApi[Root], role: Role, name: str, ttl: int) -> dict[str, Any]:
-    """Return credentials with some of the permissions of the configured user. Raises InvalidRequest."""
+    """Call GetFederationToken, and return credentials with a subset of the configured user's permissions.
+
+    Raises InvalidRequest if the name is too long or the role has no policies.
+    """
     if len(name) > _LONGEST_NAME:
         raise InvalidRequest(
             f"username_template makes a name with more than {_LONGEST_NAME} characters for .Type STS: use truncate"
@@ -42,8 +47,11 @@ async def federate(api: AwsApi[Root], role: Role, name: str, ttl: int) -> dict[s
 
 
 async def session(api: AwsApi[Root], role: Role, mfa_code: str, ttl: int) -> dict[str, Any]:
-    """Return credentials with the permissions of the configured user. Raises InvalidRequest."""
-    if role.iam_groups:  # in a role of an older version
+    """Call GetSessionToken, and return credentials with all of the configured user's permissions.
+
+    Raises InvalidRequest if the role has ``iam_groups``, or if a required MFA code is missing.
+    """
+    if role.iam_groups:  # only in roles stored by older versions
         raise InvalidRequest("a session_token cannot be limited to the policies of iam_groups: use federation_token")
     code = {}
     if role.mfa_serial_number:
@@ -54,27 +62,27 @@ async def session(api: AwsApi[Root], role: Role, mfa_code: str, ttl: int) -> dic
 
 
 def _shown(result: Element, api: AwsApi[Root], ttl: int) -> dict[str, Any]:
-    """What clients get. ``security_token`` is the older name of ``session_token``."""
-    found = temporary(result)
-    left = parse_rfc3339(result.findtext("Credentials/Expiration", "")) - api.now()
+    """Convert an STS result to response data. ``security_token`` is the older name of ``session_token``."""
+    credentials = temporary(result)
+    remaining = parse_rfc3339(result.findtext("Credentials/Expiration", "")) - api.now()
     return {
-        "access_key": found.key_id,
-        "secret_key": found.secret,
-        "session_token": found.session,
-        "security_token": found.session,
-        "ttl": max(min(int(left), ttl), 1),
+        "access_key": credentials.key_id,
+        "secret_key": credentials.secret,
+        "session_token": credentials.session,
+        "security_token": credentials.session,
+        "ttl": max(min(int(remaining), ttl), 1),
     }
 
 
 async def _limits(api: AwsApi[Root], role: Role) -> dict[str, str]:
-    """The parameters that limit temporary credentials: the policies of a role and of its groups."""
+    """Return the STS parameters that restrict credentials to the policies of a role and its IAM groups."""
     documents, arns = [role.policy_document] if role.policy_document else [], list(role.policy_arns)
     for group in role.iam_groups:
         attached = await api.iam_list("ListAttachedGroupPolicies", "AttachedPolicies", GroupName=group)
-        arns += [each.findtext("PolicyArn", "") for each in attached]
-        for each in await api.iam_list("ListGroupPolicies", "PolicyNames", GroupName=group):
-            found = await api.iam("GetGroupPolicy", GroupName=group, PolicyName=each.text or "")
-            documents.append(compact(unquote(found.findtext("PolicyDocument", ""))))
+        arns += [policy.findtext("PolicyArn", "") for policy in attached]
+        for policy in await api.iam_list("ListGroupPolicies", "PolicyNames", GroupName=group):
+            result = await api.iam("GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
+            documents.append(compact(unquote(result.findtext("PolicyDocument", ""))))
     if role.iam_groups and not (arns or documents):  # without any policy, there would be no limit
         raise InvalidRequest("the groups in iam_groups have no policies, so nothing is allowed")
     limits = {f"PolicyArns.member.{number}.arn": arn for number, arn in enumerate(dict.fromkeys(arns), 1)}
@@ -84,12 +92,12 @@ async def _limits(api: AwsApi[Root], role: Role) -> dict[str, str]:
 
 
 def _combined(documents: Iterable[str]) -> str:
-    """Return a policy with the statements of several. Raises AwsError."""
+    """Merge the statements of several policies into one. Raises AwsError if one has no statement."""
     statements: list[Any] = []
     for document in documents:
         try:
-            found = loads(document.encode())["Statement"]
+            statement = loads(document.encode())["Statement"]
         except (ValueError, TypeError, LookupError):
             raise AwsError("a policy has no Statement", status=400) from None
-        statements += found if isinstance(found, list) else [found]
+        statements += statement if isinstance(statement, list) else [statement]
     return dumps({"Version": _VERSION, "Statement": statements}).decode()

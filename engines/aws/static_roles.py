@@ -1,4 +1,4 @@
-"""Existing IAM users whose access keys are replaced regularly: ``static-roles`` and ``static-creds``."""
+"""Static roles, which rotate the access keys of existing IAM users: ``static-roles`` and ``static-creds``."""
 
 from __future__ import annotations
 
@@ -27,16 +27,17 @@ from .config import ConfigRoutes, Root
 
 _log = logging.getLogger(__name__)
 _DUE = "static/"
-_ROTATE = "aws/rotate"  # the type of event
+_ROTATE = "aws/rotate"
 _AGAIN_SECONDS = 60.0
 _SHORTEST_PERIOD = 60
-_MOST_KEYS = 2  # of an IAM user
+_MOST_KEYS = 2  # the limit per IAM user
 
 
 @dataclass(frozen=True, slots=True)
 class StaticRole(Schedule):
-    """A static role as stored. ``id``: the unique id of the user. ``due``: when its access key is replaced next, in
-    seconds since the epoch."""
+    """A stored static role. ``id`` is the user's unique ID, and ``due`` the next rotation, in seconds since the
+    epoch.
+    """
 
     username: Annotated[str, Field("An existing IAM user.")] = ""
     assume_role_arn: Annotated[str, Field("Role to assume in the account of the user, if that is another one.")] = ""
@@ -50,6 +51,7 @@ class StaticRole(Schedule):
 
     @property
     def assumed(self) -> AssumedRole | None:
+        """The role to assume in the user's account, or None if no role is needed."""
         if not self.assume_role_arn:
             return None
         return AssumedRole(self.assume_role_arn, self.external_id, self.assume_role_session_name)
@@ -75,7 +77,7 @@ class StaticRoleParams(RoleName, fields_of=StaticRole):
 class StaticRoleRoutes(ConfigRoutes):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._locks = NamedLocks()  # for changes of a role
+        self._locks = NamedLocks()  # serializes changes to each role
 
     async def static_role(self, storage: ReadView, name: str) -> StaticRole | None:
         raw = await storage.get(f"static-role/{name}")
@@ -88,7 +90,7 @@ class StaticRoleRoutes(ConfigRoutes):
 
     @read("static-roles/{name:account}")
     async def read_static_role(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show a static role without the access key."""
+        """Read a static role. The access key is not returned."""
         role = existing(await self.static_role(req.storage, p.name))
         return _shown(p.name, role)
 
@@ -97,15 +99,16 @@ class StaticRoleRoutes(ConfigRoutes):
 
     @update("static-roles/{name:account}", exists="static_role_exists", external=True)
     async def write_static_role(self, req: Request, p: StaticRoleParams) -> dict[str, Any]:
-        """Create or change a static role. When it is created, the user gets a new access key. If the user has two
-        already, the older one is deleted."""
+        """Create or update a static role. On creation, the user gets a new access key. If the user already has two, the
+        older one is deleted.
+        """
         async with self._locks(p.name):
             return await self._write_static_role(req, p)
 
     async def _write_static_role(self, req: Request, p: StaticRoleParams) -> dict[str, Any]:
         old = await self.system.transact(lambda view: self.static_role(view, p.name))
-        given = {name: getattr(p, name) for name in p.given & StaticRole.specs().keys()}
-        role = replace(old or StaticRole(), **given_schedule(given))
+        changes = {name: getattr(p, name) for name in p.given & StaticRole.specs().keys()}
+        role = replace(old or StaticRole(), **given_schedule(changes))
         role.check()
         if old is None:
             return _shown(p.name, await self._replace_key(p.name, role))
@@ -113,13 +116,13 @@ class StaticRoleRoutes(ConfigRoutes):
             id = await _user_id(await self.system.transact(self.api), role)
             if id != old.id:
                 raise InvalidRequest("username is another user now: create another static role for it")
-        if "rotation_period" in given or "rotation_schedule" in given:
+        if "rotation_period" in changes or "rotation_schedule" in changes:
             role = replace(role, due=role.following(self.clock.time()))
         await self.system.transact(partial(self.keep_static_role, name=p.name, old=old, new=role))
         return _shown(p.name, role)
 
     async def keep_static_role(self, view: View, name: str, old: StaticRole, new: StaticRole) -> None:
-        """Store a role, and schedule the next replacement of its access key."""
+        """Store a role, and schedule its next rotation."""
         if old.due:
             self.system.unschedule(view, old.due, _DUE + name)
         self.system.schedule(view, new.due, _DUE + name)
@@ -127,7 +130,7 @@ class StaticRoleRoutes(ConfigRoutes):
 
     @delete("static-roles/{name:account}", external=True, loses="details")
     async def delete_static_role(self, req: Request, p: RoleName) -> None:
-        """Delete a static role, and the access key that it has shown. The user remains."""
+        """Delete a static role and its current access key. The IAM user is not deleted."""
         async with self._locks(p.name):
             role = await self.system.transact(lambda view: self.static_role(view, p.name))
             if role is None:
@@ -143,7 +146,7 @@ class StaticRoleRoutes(ConfigRoutes):
 
     @read("static-creds/{name:account}")
     async def read_static_credentials(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show the current access key of a static role's user."""
+        """Read the current access key of a static role."""
         role = existing(await self.static_role(req.storage, p.name))
         return {"access_key": role.access_key, "secret_key": role.secret_key, "expiration": rfc3339(role.due)}
 
@@ -162,7 +165,9 @@ class StaticRoleRoutes(ConfigRoutes):
             self.system.schedule(storage, self.clock.time() + _AGAIN_SECONDS, id)
 
     async def _due_role(self, view: View, name: str) -> StaticRole | None:
-        """Return the role if its access key has to be replaced now."""
+        """Return the role if it must be rotated now. If the rotation window was missed, reschedule it and return
+        None.
+        """
         role, now = await self.static_role(view, name), self.clock.time()
         if role is None or role.due > now:
             return None
@@ -173,9 +178,11 @@ class StaticRoleRoutes(ConfigRoutes):
         return role
 
     async def _replace_key(self, name: str, role: StaticRole) -> StaticRole:
-        """Give the user a new access key, and store it in the role."""
-        about = {"name": name, "data_path": f"static-creds/{name}"}
-        with telling_failure(self.system, [_ROTATE], f"static-roles/{name}", about):
+        """Create a new access key for the user, and store it in the role. The oldest key is deleted if the user has
+        two.
+        """
+        metadata = {"name": name, "data_path": f"static-creds/{name}"}
+        with telling_failure(self.system, [_ROTATE], f"static-roles/{name}", metadata):
             api = await self.system.transact(self.api)
             id = await _user_id(api, role)
             if role.id not in ("", id):
@@ -184,29 +191,35 @@ class StaticRoleRoutes(ConfigRoutes):
             details = {"name": name, "username": role.username, "role": role.assumed, "others": [*keys]}
             async with self.system.intend("static", details) as intent:
                 if len(keys) >= _MOST_KEYS:
-                    await delete_access_key(api, role.username, min(keys, key=lambda each: keys[each]), role.assumed)
-                made = await create_access_key(api, role.username, role.assumed)
+                    await delete_access_key(
+                        api, role.username, min(keys, key=lambda key_id: keys[key_id]), role.assumed
+                    )
+                new_key = await create_access_key(api, role.username, role.assumed)
                 new = replace(
-                    role, id=id, access_key=made.key_id, secret_key=made.secret, due=role.following(self.clock.time())
+                    role,
+                    id=id,
+                    access_key=new_key.key_id,
+                    secret_key=new_key.secret,
+                    due=role.following(self.clock.time()),
                 )
                 await self.system.transact(partial(self.keep_static_role, name=name, old=role, new=new), settles=intent)
-        self.system.notify(_ROTATE, f"static-roles/{name}", lambda: about)
+        self.system.notify(_ROTATE, f"static-roles/{name}", lambda: metadata)
         return new
 
     @recover("static")
     async def delete_lost_key(self, req: Request, intent: Intent) -> None:
-        """Delete a new access key that was not stored."""
+        """Delete an access key that an interrupted rotation created but did not store."""
         details = intent.details
         async with self._locks(details["name"]):
             role = await self.system.transact(lambda view: self.static_role(view, details["name"]))
-            known = {*details["others"], *([] if role is None else [role.access_key])}
+            known_keys = {*details["others"], *([] if role is None else [role.access_key])}
             assumed = from_stored(AssumedRole, details["role"]) if details["role"] else None
             api = await self.system.transact(self.api)
-            await delete_unknown_keys(api, details["username"], known, intent.time, assumed)
+            await delete_unknown_keys(api, details["username"], known_keys, intent.time, assumed)
 
 
 async def _user_id(api: AwsApi[Root], role: StaticRole) -> str:
-    """Return the unique id of a role's user. Raises InvalidRequest."""
+    """Return the unique ID of a role's IAM user. Raises InvalidRequest if the lookup fails."""
     try:
         user = await api.iam("GetUser", role.assumed, UserName=role.username)
     except AwsError as error:
@@ -215,6 +228,6 @@ async def _user_id(api: AwsApi[Root], role: StaticRole) -> str:
 
 
 def _shown(name: str, role: StaticRole) -> dict[str, Any]:
-    shown = {"name": name, "id": role.id, **role.wire()}
+    data = {"name": name, "id": role.id, **role.wire()}
     optional = ("metadata", "rotation_schedule", "rotation_window")
-    return {key: value for key, value in shown.items() if value or key not in optional}
+    return {key: value for key, value in data.items() if value or key not in optional}

@@ -14,8 +14,9 @@ _PARTS = (
     ("ListUserPolicies", "PolicyNames", "", "DeleteUserPolicy"),
     ("ListGroupsForUser", "Groups", "GroupName", "RemoveUserFromGroup"),
 )
-"""What IAM requires to be removed before a user is deleted: how to list it, where its name is in the list, and how to
-remove it."""
+"""What IAM requires to be removed before a user is deleted. Each row has the list action, the result element, the name
+field and the removal action.
+"""
 
 
 async def create(api: AwsApi[Root], name: str, role: Role) -> None:
@@ -26,7 +27,7 @@ async def create(api: AwsApi[Root], name: str, role: Role) -> None:
 
 
 async def equip(api: AwsApi[Root], name: str, role: Role, role_name: str) -> Credentials:
-    """Give a new user its permissions, and then an access key. Raises AwsError."""
+    """Attach a role's policies, groups and tags to a new user, and then create its access key. Raises AwsError."""
     for arn in role.policy_arns:
         await api.iam("AttachUserPolicy", UserName=name, PolicyArn=arn)
     if role.policy_document:
@@ -39,9 +40,9 @@ async def equip(api: AwsApi[Root], name: str, role: Role, role_name: str) -> Cre
 
 
 async def created(api: AwsApi[Root], name: str) -> float | None:
-    """Return when a user was created, in seconds since the epoch; None if there is none. Raises AwsError."""
+    """Return when a user was created, in seconds since the epoch, or None if it does not exist. Raises AwsError."""
     try:
-        await access_keys(api, name)  # if there is no user, GetUser would wait for it
+        await access_keys(api, name)  # fails fast; GetUser would retry for a missing user
         user = await api.iam("GetUser", UserName=name)
     except AwsError as error:
         if error.code == MISSING:
@@ -51,7 +52,7 @@ async def created(api: AwsApi[Root], name: str) -> float | None:
 
 
 async def remove(api: AwsApi[Root], name: str) -> None:
-    """Remove a user, its access keys first. Nothing happens if it is gone. Raises AwsError."""
+    """Delete a user with its access keys, policies and group memberships, if it exists. Raises AwsError."""
     try:
         for key in await access_keys(api, name):
             await delete_access_key(api, name, key)
@@ -66,6 +67,7 @@ async def remove(api: AwsApi[Root], name: str) -> None:
 
 
 async def _gone(api: AwsApi[Root], action: str, name: str, **part: str) -> None:
+    """Call an IAM removal action for a user, and ignore the error if the item no longer exists."""
     try:
         await api.iam(action, UserName=name, **part)
     except AwsError as error:
@@ -73,7 +75,9 @@ async def _gone(api: AwsApi[Root], action: str, name: str, **part: str) -> None:
             raise
 
 
-def tags(given: dict[str, str]) -> dict[str, str]:
-    """The parameters of an action for tags."""
-    pairs = [(f"Tags.member.{number}", pair) for number, pair in enumerate(given.items(), 1)]
-    return {f"{place}.{part}": text for place, pair in pairs for part, text in zip(("Key", "Value"), pair, strict=True)}
+def tags(tag_values: dict[str, str]) -> dict[str, str]:
+    """Convert tags to AWS query parameters."""
+    pairs = [(f"Tags.member.{number}", pair) for number, pair in enumerate(tag_values.items(), 1)]
+    return {
+        f"{prefix}.{part}": text for prefix, pair in pairs for part, text in zip(("Key", "Value"), pair, strict=True)
+    }

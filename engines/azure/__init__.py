@@ -1,9 +1,9 @@
-"""The Azure secrets engine: service principals that exist for a limited time, and secrets of existing applications.
+"""The Azure secrets engine: dynamic service principals, and client secrets for existing applications.
 
-``config`` stores how to reach Azure. ``roles`` says what a service principal may do: ``grants`` looks up its roles and
-groups in Azure, and ``creation`` creates and deletes it, with the requests in ``principals``. ``credentials`` does this
-for clients, until their leases end. ``static_roles`` keeps one secret of an application, and ``static_credentials``
-shows and replaces it.
+``config`` stores the connection settings, and ``roles`` defines a service principal's permissions. ``grants`` resolves
+Azure roles and groups, and ``creation`` creates and deletes service principals with the API calls in ``principals``.
+``credentials`` leases them to clients. ``static_roles`` manages one secret of an application, which
+``static_credentials`` returns and rotates.
 """
 
 from .azure import Azure

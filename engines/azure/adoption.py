@@ -1,4 +1,4 @@
-"""Takes over the configuration, the roles and the leases of Vault. Azure is not asked anything."""
+"""Migrates the configuration, roles and leases from Vault, without calling Azure."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ _OF_STATIC_ROLES = {"application_object_id", "metadata", "ttl"}
 
 
 async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of an ``azure`` mount from ``old`` to ``new``, and report what cannot be migrated."""
     with reported(new, "config"):
         stored = old.json("config")
         if stored is not None:
@@ -55,15 +56,16 @@ async def _keep_config(view: View, engine: Configured, config: Config) -> None:
 
 
 def adopted_lease(secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+    """Convert a Vault lease to a lease kind and its internal data. See ``Engine.adopted_lease``."""
     if secret_type not in ("service_principal", "static_service_principal"):
         return None
-    made = {
+    common = {
         "application": internal["app_object_id"], "role": internal["role"],
         "ends": moment(internal.get("key_end_date")),
     }  # fmt: skip
     if secret_type == "static_service_principal":
-        return "secret", {**made, "key_id": internal["key_id"]}
-    return "service_principal", {**made, **_principal(internal)}
+        return "secret", {**common, "key_id": internal["key_id"]}
+    return "service_principal", {**common, **_principal(internal)}
 
 
 def _principal(stored: Mapping[str, Any]) -> dict[str, Any]:
@@ -75,22 +77,26 @@ def _principal(stored: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _config(stored: Mapping[str, Any]) -> Config:
-    """If a rotation was interrupted, the old secret may have been deleted already, but the new one is valid."""
-    given = {name: stored[name] for name in Config.specs() if stored.get(name)}
-    given |= {name: seconds(given[name]) for name in _DURATIONS if name in given}
+    """Convert Vault's configuration. After an interrupted rotation, use the new secret, since the old one may be
+    deleted.
+    """
+    fields = {name: stored[name] for name in Config.specs() if stored.get(name)}
+    fields |= {name: seconds(fields[name]) for name in _DURATIONS if name in fields}
     if new := stored.get("new_client_secret"):
-        given |= {"client_secret": new, "client_secret_key_id": stored.get("new_client_secret_key_id") or ""}
+        fields |= {"client_secret": new, "client_secret_key_id": stored.get("new_client_secret_key_id") or ""}
     else:
-        given["client_secret_key_id"] = stored.get("client_secret_key_id") or ""
-        given["client_secret_ends"] = moment(stored.get("root_password_expiration_date"))
-    return Config(**given)
+        fields["client_secret_key_id"] = stored.get("client_secret_key_id") or ""
+        fields["client_secret_ends"] = moment(stored.get("root_password_expiration_date"))
+    return Config(**fields)
 
 
 def _role(stored: Mapping[str, Any]) -> Role:
-    """With ``persist_app``, the id of the application that belongs to the role is there twice."""
-    given = {name: stored[name] for name in Role.specs() if stored.get(name)}
-    given |= {name: seconds(given[name]) for name in _DURATIONS if name in given}
-    role = Role(**tuples(given), client_id=stored.get("application_id") or "")
+    """Convert a Vault role. With ``persist_app``, Vault stores the managed application's ID twice, and only one is
+    kept.
+    """
+    fields = {name: stored[name] for name in Role.specs() if stored.get(name)}
+    fields |= {name: seconds(fields[name]) for name in _DURATIONS if name in fields}
+    role = Role(**tuples(fields), client_id=stored.get("application_id") or "")
     if application := stored.get("managed_application_object_id"):
         persistent = {"name": application, "application": application, **_principal(stored)}
         return replace(role, application_object_id="", persistent=persistent)
@@ -98,9 +104,9 @@ def _role(stored: Mapping[str, Any]) -> Role:
 
 
 def _static_role(stored: Mapping[str, Any], secret: Mapping[str, Any]) -> StaticRole:
-    """Its secret is only replaced on request, as before."""
+    """Convert a Vault static role. As in Vault, its secret is rotated only on request."""
     application = stored["application_object_id"]
-    known: StaticSecret = {
+    current: StaticSecret = {
         "application": application, "key_id": secret.get("secret_id"), "text": secret.get("client_secret"),
         "starts": 0.0, "ends": moment(secret.get("expiration")),
     }  # fmt: skip
@@ -110,5 +116,5 @@ def _static_role(stored: Mapping[str, Any], secret: Mapping[str, Any]) -> Static
         metadata=stored.get("metadata") or {},
         seamless_rotation=False,
         client_id=secret.get("client_id") or "",
-        secrets=(known,) if secret else (),
+        secrets=(current,) if secret else (),
     )

@@ -6,7 +6,7 @@ from .static_credentials import StaticCredentialRoutes
 
 
 class Azure(StaticCredentialRoutes):
-    """Create service principals of Azure on demand, and secrets of existing applications.
+    """Generate Azure service principals, and client secrets for existing applications.
 
-    They are deleted when their lease ends.
+    They are deleted when their lease expires or is revoked.
     """

@@ -1,4 +1,4 @@
-"""How to reach Azure: ``config``."""
+"""The Azure connection settings: ``config``."""
 
 from __future__ import annotations
 
@@ -38,19 +38,19 @@ class Config(AzureAccess):
             raise InvalidRequest("only one of 'client_secret' or 'identity_token_audience' can be set")
 
     def warnings(self) -> list[str]:
-        """What the user should know about the configuration."""
-        found = [_NO_FEDERATION] if self.identity_token_audience else []
+        """Return warnings about settings that are missing or have no effect."""
+        warnings = [_NO_FEDERATION] if self.identity_token_audience else []
         try:
             self.complete()
         except InvalidRequest as error:
-            found.append(f"{error}. Until it is set, this engine cannot be used.")
-        return found
+            warnings.append(f"{error}. Until it is set, this engine cannot be used.")
+        return warnings
 
     def wire(self) -> dict[str, Any]:
-        shown = AzureAccess.wire(self)
+        data = AzureAccess.wire(self)
         if self.client_secret_ends:
-            shown["root_password_expiration_date"] = rfc3339(int(self.client_secret_ends))
-        return shown
+            data["root_password_expiration_date"] = rfc3339(int(self.client_secret_ends))
+        return data
 
 
 class ConfigParams(Params, fields_of=Config):
@@ -63,7 +63,7 @@ class Configured(RotatedApplication[Config]):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._known: tuple[Config, AzureClient] | None = None
-        self.locks = NamedLocks()  # for changes of a role, by its path
+        self.locks = NamedLocks()  # serializes changes to each role, by path
 
     async def azure(self) -> AzureClient:
         """Return the client for Azure. It is reused until the configuration changes. Raises InvalidRequest.
@@ -76,14 +76,18 @@ class Configured(RotatedApplication[Config]):
         return self._known[1]
 
     async def check_not_own(self, client_id: str) -> None:
-        """Raise InvalidRequest if this is the application as which this server asks Azure. With a secret of it, clients
-        could do there whatever the server may do."""
+        """Raise InvalidRequest if ``client_id`` is the application that this server authenticates to Azure as.
+
+        A secret for that application would give clients all of the server's permissions in Azure.
+        """
         if client_id and client_id.lower() == (await self.azure()).access.client_id.lower():
             raise InvalidRequest("roles cannot use the application in config, with which Caveau manages Azure")
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show how Azure is reached, without the secret. As in Vault, the settings are empty if there are none."""
+        """Read the Azure connection settings, without the client secret. As in Vault, they are empty if not
+        configured.
+        """
         return (await self.config(req.storage) or Config(root_password_ttl=0)).wire()
 
     async def is_configured(self, req: Request, p: Params) -> bool:
@@ -91,7 +95,7 @@ class Configured(RotatedApplication[Config]):
 
     @update("config", exists="is_configured")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Set how Azure is reached. A change affects only the settings in the request."""
+        """Configure the connection to Azure. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
         config = old.written(p, self.clock.time())
         self.keep(req.storage, old, config)
@@ -101,7 +105,7 @@ class Configured(RotatedApplication[Config]):
 
     @delete("config")
     async def delete_config(self, req: Request, p: NoParams) -> None:
-        """Delete the configuration. What was created in Azure remains there."""
+        """Delete the configuration. Resources that were created in Azure are not deleted."""
         self.keep(req.storage, await self.config(req.storage) or Config(), Config())
         req.storage.delete(KEY)
         req.notify("azure/config-delete")

@@ -1,4 +1,4 @@
-"""Creates service principals with the rights of a role, and deletes them."""
+"""Creates service principals with the permissions of a role, and deletes them."""
 
 from __future__ import annotations
 
@@ -13,17 +13,21 @@ from .role import Role
 
 class Creation(Configured):
     async def principals(self) -> Principals:
-        """Raises InvalidRequest."""
+        """Return the service principal API. Raises InvalidRequest if the engine is not configured."""
         return Principals(await self.azure())
 
     def planned_principal(self, name: str, role: Role) -> dict[str, Any]:
-        """Return what ``delete_principal_of`` needs if the creation fails. This has to be announced before it begins.
-        ``name``: a new and unique one."""
+        """Return what ``delete_recorded_principal`` needs to clean up after a failed creation.
+
+        Record it as an intent before the creation starts. ``name`` must be new and unique.
+        """
         return {"name": name, "assignments": [*role.assignments(name)], "permanently_delete": True}
 
     async def create_principal(self, name: str, role: Role) -> dict[str, Any]:
-        """Create an application with a service principal. Return what ``delete_principal_of`` needs, and ``client_id``.
-        Raises ApiError."""
+        """Create an application with a service principal and the role's permissions.
+
+        Returns ``client_id`` and what ``delete_recorded_principal`` needs. Raises ApiError on failure.
+        """
         principals, roles = await self.principals(), role.assignments(name)
         application = await principals.create_application(name, role.sign_in_audience, role.tags)
         principal = await principals.create(application["appId"])
@@ -33,18 +37,20 @@ class Creation(Configured):
             "assignments": [*roles], "permanently_delete": role.permanently_delete,
         }  # fmt: skip
 
-    async def delete_principal_of(self, made: Mapping[str, Any]) -> None:
-        """Delete an application with its service principal. If nobody has learned its id, which Azure has chosen, it is
-        found by its name. Raises ApiError."""
+    async def delete_principal_of(self, record: Mapping[str, Any]) -> None:
+        """Delete the application and service principal that ``record`` describes. Raises ApiError on failure.
+
+        If the ID that Azure assigned was never recorded, the application is looked up by name.
+        """
         principals = await self.principals()
-        application = made.get("application", "")
+        application = record.get("application", "")
         if not application:
-            found = await principals.applications.named("displayName", made["name"])
-            application = "" if found is None else found["id"]
-        principal, permanently = made.get("principal", ""), made["permanently_delete"]
-        await principals.delete(application, principal, made["assignments"], permanently=permanently)
+            match = await principals.applications.named("displayName", record["name"])
+            application = "" if match is None else match["id"]
+        principal, permanently = record.get("principal", ""), record["permanently_delete"]
+        await principals.delete(application, principal, record["assignments"], permanently=permanently)
 
     @revoke("service_principal", external=True)
     async def delete_principal(self, req: Request, lease: Lease) -> None:
-        """Delete the service principal of a client, or of a request that has failed."""
+        """Delete the service principal of a revoked lease or a failed request."""
         await self.delete_principal_of(lease.internal)

@@ -1,7 +1,7 @@
-"""Credentials for clients: ``creds``.
+"""Dynamic Azure credentials: ``creds``.
 
-A client gets a service principal of its own, or a secret of the application that its role names. In Azure, the secret
-ends when the lease can last no longer, even if this server is gone by then.
+A client gets its own service principal, or a new secret for the role's application. The secret expires in Azure after
+the lease's maximum TTL, even if this server is no longer running.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from ..failures import telling_failure
 from .role import Metadata, Role
 from .roles import AzureRoles
 
-_CREATE = "azure/creds-create"  # the type of event
-_SLACK_SECONDS = 300  # a secret ends this long after the lease, because clocks differ
-_EVER = 1 << 32  # seconds; more than any lease can last
+_CREATE = "azure/creds-create"
+_SLACK_SECONDS = 300  # a secret outlives its lease by this much
+_EVER = 1 << 32  # longer than any lease
 
 
 class CredentialParams(Params):
@@ -31,8 +31,9 @@ class CredentialParams(Params):
 class CredentialRoutes(AzureRoles):
     @read("creds/{role}", writes=True, external=True)
     async def create_credentials(self, req: Request, p: CredentialParams) -> Response:
-        """Create credentials for Azure. They are deleted when their lease ends. Azure may need a minute until it
-        accepts them everywhere."""
+        """Generate Azure credentials. They are deleted when their lease expires or is revoked. They can take a minute
+        to propagate in Azure.
+        """
         with telling_failure(self.system, [_CREATE], req.path, {"name": p.role}):
             response = await self._create_credentials(req, p)
         req.notify(_CREATE, lambda: {"name": p.role})
@@ -44,46 +45,48 @@ class CredentialRoutes(AzureRoles):
             raise InvalidRequest(f"role '{p.role}' does not exist")
         await self.check_not_own(role.client_id)  # config may have changed
         lease = Lease("secret" if role.existing else "service_principal", role.ttl, role.longest)
-        ends = self.clock.time() + self.system.lease_ttl(lease, _EVER) + _SLACK_SECONDS
-        made, secret = await (self._new_secret if role.existing else self._new_principal)(req, role, ends)
-        data: dict[str, Any] = {"client_id": made["client_id"], "client_secret": secret.text}
+        expires_at = self.clock.time() + self.system.lease_ttl(lease, _EVER) + _SLACK_SECONDS
+        record, secret = await (self._new_secret if role.existing else self._new_principal)(req, role, expires_at)
+        data: dict[str, Any] = {"client_id": record["client_id"], "client_secret": secret.text}
         if metadata := {**p.metadata, **role.metadata}:
             data["metadata"] = metadata
-        return Response(data=data, lease=replace(lease, internal={**made, "role": p.role, "ends": ends}))
+        return Response(data=data, lease=replace(lease, internal={**record, "role": p.role, "ends": expires_at}))
 
-    async def _new_principal(self, req: Request, role: Role, ends: float) -> tuple[dict[str, Any], Secret]:
+    async def _new_principal(self, req: Request, role: Role, expires_at: float) -> tuple[dict[str, Any], Secret]:
+        """Create a service principal with a secret. Returns the lease's internal data and the secret."""
         name = unique_name()
         await req.intend("service_principal", self.planned_principal(name, role))
-        made = await self.create_principal(name, role)
+        record = await self.create_principal(name, role)
         applications = (await self.principals()).applications
-        return made, await applications.add_secret(made["application"], "vault", ends)
+        return record, await applications.add_secret(record["application"], "vault", expires_at)
 
-    async def _new_secret(self, req: Request, role: Role, ends: float) -> tuple[dict[str, Any], Secret]:
-        applications, made = (
+    async def _new_secret(self, req: Request, role: Role, expires_at: float) -> tuple[dict[str, Any], Secret]:
+        """Add a secret to the role's existing application. Returns the lease's internal data and the secret."""
+        applications, record = (
             (await self.principals()).applications,
             {"application": role.existing, "name": unique_name()},
         )
-        await req.intend("secret", made)
-        secret = await applications.add_secret(made["application"], made["name"], ends)
-        return {**made, "key_id": secret.key_id, "client_id": role.client_id}, secret
+        await req.intend("secret", record)
+        secret = await applications.add_secret(record["application"], record["name"], expires_at)
+        return {**record, "key_id": secret.key_id, "client_id": role.client_id}, secret
 
     @renew("service_principal")
     @renew("secret")
     async def extend_credentials(self, req: Request, lease: Lease, increment: int) -> Lease:
-        """Extend a lease, as long as Azure accepts its secret."""
+        """Renew a lease, but not beyond the expiration of its secret in Azure."""
         role = await self.role_to_renew(req.storage, lease.internal["role"])
-        ends = lease.internal["ends"]  # 0 in old leases of Vault, whose secrets are valid for years
-        longest = max(int(ends - lease.issue_time) - _SLACK_SECONDS, 1) if ends else 0
-        return replace(lease, ttl=role.ttl, max_ttl=min(filter(None, (role.longest, longest)), default=0))
+        expires_at = lease.internal["ends"]  # 0 in old Vault leases, whose secrets are valid for years
+        secret_max_ttl = max(int(expires_at - lease.issue_time) - _SLACK_SECONDS, 1) if expires_at else 0
+        return replace(lease, ttl=role.ttl, max_ttl=min(filter(None, (role.longest, secret_max_ttl)), default=0))
 
     @revoke("secret", external=True)
     async def remove_secret(self, req: Request, lease: Lease) -> None:
-        """Remove the secret of a client, or of work that has failed, from its application."""
-        applications, made = (await self.principals()).applications, lease.internal
-        if "key_id" in made:
-            await applications.remove_secret(made["application"], made["key_id"])
+        """Remove the secret of a revoked lease or a failed operation from its application."""
+        applications, record = (await self.principals()).applications, lease.internal
+        if "key_id" in record:
+            await applications.remove_secret(record["application"], record["key_id"])
         else:
-            await applications.remove_secret_named(made["application"], made["name"])
+            await applications.remove_secret_named(record["application"], record["name"])
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         from .adoption import adopted_lease

@@ -1,6 +1,7 @@
-"""What a service principal may do: roles of Azure at a scope, and groups of the directory.
+"""A service principal's permissions: Azure roles at a scope, and directory groups.
 
-Users name them, and Azure knows their ids (learn.microsoft.com/azure/role-based-access-control/role-definitions-list).
+Users can give names, which are resolved to IDs
+(learn.microsoft.com/azure/role-based-access-control/role-definitions-list).
 """
 
 from __future__ import annotations
@@ -18,16 +19,17 @@ Grant: TypeAlias = Mapping[str, str]
 """A role with ``role_name``, ``role_id`` and ``scope``, or a group with ``group_name`` and ``object_id``."""
 
 VERSION = {"api-version": "2022-04-01"}
-_MOST = 100  # roles or groups of a principal, which are granted one by one
+_MOST = 100  # roles or groups per principal; each takes one request
 
 
 def _objects(raw: Any) -> list[dict[str, Any]]:
-    found = [] if isinstance(raw, str) and not raw.strip() else LIST.parse(raw)
-    if not all(isinstance(each, dict) for each in found):
+    """Parse a list of objects, or its JSON text, and convert all values to strings."""
+    items = [] if isinstance(raw, str) and not raw.strip() else LIST.parse(raw)
+    if not all(isinstance(item, dict) for item in items):
         raise ValueError("expected a JSON list of objects")
-    if len(found) > _MOST:
+    if len(items) > _MOST:
         raise ValueError(f"there are more than {_MOST}")
-    return [{key: str(value or "") for key, value in each.items()} for each in found]
+    return [{key: str(value or "") for key, value in item.items()} for item in items]
 
 
 GRANTS = Wire("string", STRING.schema, _objects, list)
@@ -35,27 +37,29 @@ GRANTS = Wire("string", STRING.schema, _objects, list)
 
 
 async def known_roles(azure: AzureClient, roles: Sequence[Grant]) -> tuple[Grant, ...]:
-    """Complete roles with their ids and names. Raises InvalidRequest if Azure does not know one."""
-    found = [await _known_role(azure, each) for each in roles]
-    _refuse_twins(found, "role_id", "scope")
-    return tuple(found)
+    """Look up the ID and name of each role. Raises InvalidRequest if one is unknown or duplicated."""
+    resolved = [await _known_role(azure, role) for role in roles]
+    _refuse_twins(resolved, "role_id", "scope")
+    return tuple(resolved)
 
 
 async def known_groups(azure: AzureClient, groups: Sequence[Grant]) -> tuple[Grant, ...]:
-    """Complete groups with their ids and names. Raises InvalidRequest if Azure does not know one."""
-    found = [await _known_group(azure, each) for each in groups]
-    _refuse_twins(found, "object_id")
-    return tuple(found)
+    """Look up the ID and name of each group. Raises InvalidRequest if one is unknown or duplicated."""
+    resolved = [await _known_group(azure, group) for group in groups]
+    _refuse_twins(resolved, "object_id")
+    return tuple(resolved)
 
 
 def scoped(scope: str) -> str:
-    """Return a scope as the beginning of a path."""
+    """Convert a scope to a URL path prefix."""
     return f"/{scope.strip('/')}".rstrip("/")
 
 
 def assignment(name: str, role: Grant) -> str:
-    """Return the id under which a role is assigned to the service principal with this unique name. It is always the
-    same, so that an assignment can be repeated, and removed by those who do not know whether it exists."""
+    """Return the ID of a role assignment for the service principal with the unique name ``name``.
+
+    The ID is deterministic, so an assignment is idempotent and can be removed without knowing whether it exists.
+    """
     guid = uuid.uuid5(uuid.NAMESPACE_URL, f"{name} {role['role_id']} {role['scope']}".lower())
     return f"{scoped(role['scope'])}/providers/Microsoft.Authorization/roleAssignments/{guid}"
 
@@ -65,10 +69,10 @@ async def _known_role(azure: AzureClient, role: Grant) -> Grant:
     if not scope or not (id or name):
         raise InvalidRequest("each of azure_roles needs a scope, and role_name or role_id")
     api = azure.access.management_endpoint
-    found: Mapping[str, Any]
+    definition: Mapping[str, Any]
     if id:
         try:
-            found = await azure.ask("GET", api, scoped(id), VERSION)
+            definition = await azure.ask("GET", api, scoped(id), VERSION)
         except ApiError as error:
             if error.answered != 404:
                 raise
@@ -76,8 +80,8 @@ async def _known_role(azure: AzureClient, role: Grant) -> Grant:
     else:
         path = f"{scoped(scope)}/providers/Microsoft.Authorization/roleDefinitions"
         query = VERSION | {"$filter": f"roleName eq {_quoted(name)}"}
-        found = _only([each async for each in azure.each(api, path, query)], "role", "role_name", name, "role_id")
-    return {"role_name": found["properties"]["roleName"], "role_id": found["id"], "scope": scope}
+        definition = _only([item async for item in azure.each(api, path, query)], "role", "role_name", name, "role_id")
+    return {"role_name": definition["properties"]["roleName"], "role_id": definition["id"], "scope": scope}
 
 
 async def _known_group(azure: AzureClient, group: Grant) -> Grant:
@@ -85,35 +89,37 @@ async def _known_group(azure: AzureClient, group: Grant) -> Grant:
     if not (id or name):
         raise InvalidRequest("each of azure_groups needs group_name or object_id")
     api = azure.access.graph_endpoint
-    found: Mapping[str, Any]
+    match: Mapping[str, Any]
     if id:
         try:
-            found = await azure.ask("GET", api, f"/v1.0/groups/{id}")
+            match = await azure.ask("GET", api, f"/v1.0/groups/{id}")
         except ApiError as error:
             if error.answered != 404:
                 raise
             raise InvalidRequest(f"no group found for object_id: '{id}'") from None
     else:
         query = {"$filter": f"displayName eq {_quoted(name)}"}
-        matches = [each async for each in azure.each(api, "/v1.0/groups", query)]
-        found = _only(matches, "group", "group_name", name, "object_id")
-    return {"group_name": found["displayName"], "object_id": found["id"]}
+        matches = [item async for item in azure.each(api, "/v1.0/groups", query)]
+        match = _only(matches, "group", "group_name", name, "object_id")
+    return {"group_name": match["displayName"], "object_id": match["id"]}
 
 
 def _quoted(text: str) -> str:
-    """Return a string of OData."""
+    """Quote a string for an OData filter."""
     return "'" + text.replace("'", "''") + "'"
 
 
-def _only(found: Sequence[Mapping[str, Any]], what: str, field: str, name: str, better: str) -> Mapping[str, Any]:
-    if not found:
-        raise InvalidRequest(f"no {what} found for {field}: '{name}'")
-    if len(found) > 1:
-        raise InvalidRequest(f"multiple matches found for {field}: '{name}'. Specify {better} instead")
-    return found[0]
+def _only(matches: Sequence[Mapping[str, Any]], kind: str, field: str, name: str, id_field: str) -> Mapping[str, Any]:
+    """Return the only match of a lookup by name. Raises InvalidRequest if there are none or several."""
+    if not matches:
+        raise InvalidRequest(f"no {kind} found for {field}: '{name}'")
+    if len(matches) > 1:
+        raise InvalidRequest(f"multiple matches found for {field}: '{name}'. Specify {id_field} instead")
+    return matches[0]
 
 
 def _refuse_twins(grants: Sequence[Grant], *fields: str) -> None:
+    """Raise InvalidRequest if two grants have the same values in ``fields``."""
     seen = set[tuple[str, ...]]()
     for grant in grants:
         key = tuple(grant[field].strip("/").lower() for field in fields)

@@ -1,6 +1,6 @@
-"""Applications with a service principal, which this server creates in Azure and deletes again.
+"""Azure API calls that create and delete applications and their service principals.
 
-A new object is unknown to the rest of Azure for a while. What refers to it is repeated until then.
+Azure is eventually consistent, so requests that refer to a new object are retried until it has propagated.
 """
 
 from __future__ import annotations
@@ -18,56 +18,58 @@ from ...framework.messages import NOTHING
 from .grants import VERSION, Grant
 
 _log = logging.getLogger(__name__)
-_SHORT_SECONDS, _LONGEST_SECONDS = 5.0, 45.0  # for the attempts of one request
+_SHORT_SECONDS, _LONGEST_SECONDS = 5.0, 45.0  # for all attempts of one request
 _PATIENT: Mapping[str, Any] = {"seconds": _LONGEST_SECONDS, "most": 30, "longest": 4.0}
 _TOO_NEW = (MISSING, b"does not reference a valid application object", b"must in the local tenant")
-"""What Azure says if a service principal is created for an application that it does not know yet."""
+"""The errors that Azure returns when a service principal is created for an application that has not propagated yet."""
 _AT_ONCE = 8
 
 
 class Principals:
-    """``id`` is the object id of a service principal, and ``application`` that of its application."""
+    """The service principal API. ``id`` is a principal's object ID, and ``application`` that of its application."""
 
     def __init__(self, azure: AzureClient) -> None:
         self._azure, self.applications = azure, Applications(azure)
         self._graph, self._manager = azure.access.graph_endpoint, azure.access.management_endpoint
 
     async def create_application(self, name: str, audience: str, tags: Sequence[str]) -> Mapping[str, Any]:
-        """Create an application, which nobody can use yet. Raises ApiError."""
+        """Create an application, without credentials or permissions. Raises ApiError on failure."""
         body = {"displayName": name, "signInAudience": audience or "AzureADMyOrg", "tags": list(tags)}
-        made = await self._azure.ask("POST", self._graph, "/v1.0/applications", body=body, repeatable=False)
-        if not (made.get("id") and made.get("appId")):
+        created = await self._azure.ask("POST", self._graph, "/v1.0/applications", body=body, repeatable=False)
+        if not (created.get("id") and created.get("appId")):
             raise ApiError("Azure has created no application")
-        return made
+        return created
 
     async def create(self, client_id: str) -> str:
         """Create the service principal of an application, and return its id. Raises ApiError."""
-        made = await self._azure.ask(
+        created = await self._azure.ask(
             "POST", self._graph, "/v1.0/servicePrincipals", body={"appId": client_id}, repeatable=False,
             temporary=_TOO_NEW, **_PATIENT,
         )  # fmt: skip
-        return str(made["id"])
+        return str(created["id"])
 
     async def grant(self, id: str, roles: Mapping[str, Grant], groups: Collection[str]) -> None:
-        """Assign roles, given by the ids of the assignments, and add the principal to groups, given by their ids. What
-        exists already stays. Raises ApiError."""
+        """Assign ``roles``, keyed by assignment ID, and add the principal to the ``groups`` with these IDs.
+
+        Existing assignments and memberships are kept. Raises ApiError on failure.
+        """
         await _all(
             *(self._assign(assignment, role, id) for assignment, role in roles.items()),
             *(self._join(group, id) for group in groups),
         )
 
     async def take(self, id: str, assignments: Collection[str], groups: Collection[str]) -> None:
-        """Remove assignments and memberships, which need not exist. Raises ApiError."""
+        """Remove role assignments and group memberships, ignoring missing ones. Raises ApiError on failure."""
         await _all(
             *(self._delete(self._manager, assignment, VERSION) for assignment in assignments),
             *(self._delete(self._graph, f"/v1.0/groups/{group}/members/{id}/$ref") for group in groups),
         )
 
     async def delete(self, application: str, id: str, assignments: Collection[str], *, permanently: bool) -> None:
-        """Delete an application with its service principal, as far as they exist and are known (else empty). Raises
-        ApiError, and InvalidRequest if they are not gone for ever yet.
+        """Delete an application with its service principal and role assignments. An ID that is unknown may be empty.
 
-        ``permanently``: otherwise an administrator can restore them for 30 days.
+        Unless ``permanently`` is set, an administrator can restore them for 30 days. Raises ApiError on failure, and
+        InvalidRequest if the permanent deletion must be retried.
         """
         if permanently and id:
             await self._remove("servicePrincipals", id, permanently=True)
@@ -76,7 +78,9 @@ class Principals:
         await _all(*(self._clear(assignment) for assignment in assignments))
 
     async def _clear(self, assignment: str) -> None:
-        """Remove an assignment of a deleted service principal. If Azure refuses that, it remains, but has no effect."""
+        """Remove a role assignment of a deleted principal. If Azure denies that, only log it, since it has no
+        effect.
+        """
         try:
             await self._delete(self._manager, assignment, VERSION)
         except ApiError as error:
@@ -85,7 +89,7 @@ class Principals:
             _log.warning("Azure keeps a role assignment of a deleted service principal, %s: %s", assignment, error)
 
     async def _remove(self, kind: str, id: str, *, permanently: bool) -> None:
-        """Delete an object of the directory, which then has to be deleted again to be gone for ever."""
+        """Soft-delete a directory object and, if ``permanently`` is set, purge it from the deleted items."""
         deleted = await self._delete(self._graph, f"/v1.0/{kind}/{id}")
         if permanently:
             retries: dict[str, Any] = {"temporary": (MISSING,), "seconds": _SHORT_SECONDS} if deleted else {}
@@ -114,11 +118,11 @@ class Principals:
                 temporary=(MISSING,), **_PATIENT,
             )  # fmt: skip
         except ApiError as error:
-            if "already exist" not in error.details:  # its code only says that the request is bad
+            if "already exist" not in error.details:  # the error code only indicates a bad request
                 raise
 
     async def _delete(self, api: str, path: str, query: Mapping[str, str] = NOTHING, **retries: Any) -> bool:
-        """Return whether Azure knew the object."""
+        """Send a DELETE request, and return whether the object existed."""
         try:
             await self._azure.ask("DELETE", api, path, query, **retries)
         except ApiError as error:
@@ -129,11 +133,11 @@ class Principals:
 
 
 async def _all(*requests: Coroutine[Any, Any, object]) -> None:
-    """Send requests, several at a time. If one fails, the others are cancelled."""
-    places = asyncio.Semaphore(_AT_ONCE)
+    """Send requests with limited concurrency. If one fails, the others are cancelled."""
+    semaphore = asyncio.Semaphore(_AT_ONCE)
 
     async def send(request: Coroutine[Any, Any, object]) -> None:
-        async with places:
+        async with semaphore:
             await request
 
     try:

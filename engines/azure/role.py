@@ -1,4 +1,4 @@
-"""A role, which says what a service principal may do."""
+"""The stored form of a role, which defines a service principal's permissions."""
 
 from __future__ import annotations
 
@@ -22,10 +22,9 @@ Metadata = Annotated[Mapping[str, str], Field("Pairs of text that are shown toge
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    """A role as stored. ``client_id`` is that of the existing application, or of the persistent one.
+    """A stored role. ``client_id`` is that of the existing or the persistent application.
 
-    ``persistent`` describes the service principal that belongs to the role, as ``Creation.create_principal`` returns
-    it.
+    ``persistent`` describes the service principal that belongs to the role, as ``create_principal`` returns it.
     """
 
     azure_roles: Annotated[
@@ -70,16 +69,18 @@ class Role(Settings):
 
     @property
     def existing(self) -> str:
-        """The application that gets a secret for each client. Empty if each client gets an application of its own."""
+        """The object ID of the application that gets a secret for each client. Empty if each client gets its own."""
         return self.application_object_id or str(self.persistent.get("application", ""))
 
     @property
     def longest(self) -> int:
-        """The maximum lifetime of credentials; 0: that of the mount."""
+        """The maximum TTL of credentials, or 0 to use the mount's."""
         return min(filter(None, (self.max_ttl, self.explicit_max_ttl)), default=0)
 
     def assignments(self, name: str) -> dict[str, Grant]:
-        """The roles by the ids under which they are assigned to the service principal with this unique name."""
+        """Return the Azure roles, keyed by their assignment IDs for the service principal with the unique name
+        ``name``.
+        """
         return {assignment(name, role): role for role in self.azure_roles}
 
     @property
@@ -87,7 +88,7 @@ class Role(Settings):
         return frozenset(group["object_id"] for group in self.azure_groups)
 
     def wire(self) -> dict[str, Any]:
-        shown = Settings.wire(self)
+        data = Settings.wire(self)
         if self.persistent:
-            shown["managed_application_object_id"] = self.existing
-        return shown
+            data["managed_application_object_id"] = self.existing
+        return data

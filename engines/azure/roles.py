@@ -1,7 +1,6 @@
 """Roles: ``roles``.
 
-With ``persist_app``, a service principal belongs to the role: it exists as long as the role, and clients get secrets of
-it.
+With ``persist_app``, a role owns one service principal for as long as it exists, and clients get secrets for it.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from .grants import known_groups, known_roles
 from .role import Role
 
 _WITHOUT_EFFECT = "azure_roles and azure_groups have no effect, because the application exists already"
-_LONGEST_NAME = 120  # characters of an application's name
+_LONGEST_NAME = 120  # of an application
 
 
 class AzureRoleName(RoleName):
@@ -45,17 +44,18 @@ class AzureRoles(Creation, StoredRoles[Role]):
 
     @read("roles/{name}")
     async def read_role(self, req: Request, p: AzureRoleName) -> dict[str, Any]:
-        """Show a role."""
+        """Read a role."""
         return existing(await self.role(req.storage, p.name)).wire()
 
     async def current_role(self, name: str) -> Role | None:
-        """Return a role, for what has transactions of its own."""
+        """Load a role in a separate transaction, for handlers that manage their own transactions."""
         return await self.system.transact(lambda view: self.role(view, name))
 
     @update("roles/{name}", exists="role_exists", external=True)
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or change a role. What it names must exist in Azure. Settings that are missing stay as they are.
-        Service principals of clients keep the rights that they have."""
+        """Create or update a role. The roles, groups and application that it names must exist in Azure. Settings that
+        are omitted keep their values. Service principals that were already issued keep their permissions.
+        """
         async with self.locks(f"roles/{p.name}"):
             old = await self.current_role(p.name) or Role()
             role, azure = old.changed(p), await self.azure()
@@ -72,8 +72,9 @@ class AzureRoles(Creation, StoredRoles[Role]):
 
     @delete("roles/{name}", external=True, loses="details")
     async def delete_role(self, req: Request, p: AzureRoleName) -> None:
-        """Delete a role, and the service principal that belongs to it. Those of clients remain until their leases
-        end."""
+        """Delete a role and its persistent service principal. Principals that were issued to clients remain until their
+        leases expire.
+        """
         async with self.locks(f"roles/{p.name}"):
             role = await self.current_role(p.name)
             if role is None:
@@ -87,39 +88,43 @@ class AzureRoles(Creation, StoredRoles[Role]):
         self.system.notify("azure/role-delete", req.path, lambda: {"name": p.name})
 
     async def client_id_of(self, application: str) -> str:
-        """Return the client id of an existing application. Raises InvalidRequest if roles cannot use it."""
+        """Return the client ID of an existing application. Raises InvalidRequest if it is unknown or is the server's
+        own.
+        """
         if not application:
             return ""
-        found = await (await self.principals()).applications.get(application)
-        if found is None:
+        details = await (await self.principals()).applications.get(application)
+        if details is None:
             raise InvalidRequest(
                 f"Azure knows no application with the object id {application[:64]!r}. Its client id is another one"
             )
-        client_id = str(found["appId"])
+        client_id = str(details["appId"])
         await self.check_not_own(client_id)
         return client_id
 
-    # The service principal that belongs to a role
+    # Persistent service principals
 
     async def _change(self, name: str, old: Role, role: Role) -> None:
-        """Store a role, together with what happens to its service principal."""
+        """Store a role, and create, update or delete its persistent service principal to match."""
         if not role.persist_app:
             await self._end_persistent(old)
             client_id = "" if old.persistent else role.client_id
             await self._keep_role(name, replace(role, persistent={}, client_id=client_id))
         elif not old.persistent:
-            unique = f"{unique_name()}-{name}"[:_LONGEST_NAME]
-            async with self.system.intend("service_principal", self.planned_principal(unique, role)) as intent:
-                made = await self.create_principal(unique, role)
-                await self._keep_role(name, replace(role, persistent=made, client_id=made["client_id"]), settles=intent)
+            unique_app_name = f"{unique_name()}-{name}"[:_LONGEST_NAME]
+            async with self.system.intend("service_principal", self.planned_principal(unique_app_name, role)) as intent:
+                record = await self.create_principal(unique_app_name, role)
+                await self._keep_role(
+                    name, replace(role, persistent=record, client_id=record["client_id"]), settles=intent
+                )
         elif (old.azure_roles, old.azure_groups) != (role.azure_roles, role.azure_groups):
-            wanted = [*role.assignments(role.persistent["name"])]
-            assignments = [*{*old.persistent["assignments"], *wanted}]
+            desired = [*role.assignments(role.persistent["name"])]
+            assignments = [*{*old.persistent["assignments"], *desired}]
             groups = [*old.groups | role.groups]
             details = {"role": name, "assignments": assignments, "groups": groups}
             async with self.system.intend("rights", details) as intent:
                 await self._set_rights(role, assignments, groups)
-                changed = replace(role, persistent={**role.persistent, "assignments": wanted})
+                changed = replace(role, persistent={**role.persistent, "assignments": desired})
                 await self._keep_role(name, changed, settles=intent)
         else:
             await self._keep_role(name, role)
@@ -136,7 +141,9 @@ class AzureRoles(Creation, StoredRoles[Role]):
 
     @recover("rights")
     async def restore_rights(self, req: Request, intent: Intent) -> None:
-        """Give the service principal of a role the rights that the stored role has, after a change that failed."""
+        """Reset the permissions of a persistent service principal to those of the stored role, after a failed
+        update.
+        """
         name = intent.details["role"]
         async with self.locks(f"roles/{name}"):
             role = await self.current_role(name)
@@ -144,9 +151,10 @@ class AzureRoles(Creation, StoredRoles[Role]):
                 await self._set_rights(role, intent.details["assignments"], intent.details["groups"])
 
     async def _set_rights(self, role: Role, assignments: Collection[str], groups: Collection[str]) -> None:
-        """Give a role's service principal the rights that the role has, and take from it what else is in
-        ``assignments`` and ``groups``."""
+        """Grant a role's permissions to its service principal, and remove any others in ``assignments`` and
+        ``groups``.
+        """
         principals, principal = await self.principals(), role.persistent["principal"]
-        wanted = role.assignments(role.persistent["name"])
-        await principals.take(principal, {*assignments} - wanted.keys(), {*groups} - role.groups)
-        await principals.grant(principal, wanted, role.groups)
+        desired = role.assignments(role.persistent["name"])
+        await principals.take(principal, {*assignments} - desired.keys(), {*groups} - role.groups)
+        await principals.grant(principal, desired, role.groups)

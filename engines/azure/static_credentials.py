@@ -26,7 +26,7 @@ class TokenParams(StaticRoleName):
 class StaticCredentialRoutes(StaticRoleRoutes):
     @read("static-creds/{name}", writes=True, external=True)
     async def read_static_credentials(self, req: Request, p: StaticCredentialParams) -> dict[str, Any]:
-        """Show the current secret of a static role. If the role has none yet, it is created now."""
+        """Read the current secret of a static role. If the role has none yet, one is created."""
         role = await self.current_static_role(p.name)
         if role is not None and not role.secrets:
             async with self.locks(f"static-roles/{p.name}"):
@@ -46,18 +46,21 @@ class StaticCredentialRoutes(StaticRoleRoutes):
 
     @update("static-creds/{name}/token", writes=False, external=True)
     async def create_token(self, req: Request, p: TokenParams) -> dict[str, Any]:
-        """Request an access token from Azure with the secret of a static role, which the client need not know."""
+        """Request an Azure access token with the secret of a static role, without revealing the secret to the
+        client.
+        """
         if not p.scope:
             raise InvalidRequest("missing required field 'scope'")
         role = existing(await self.current_static_role(p.name))
         azure, secret = await self.azure(), await self._told(p.name, role)
-        answer = await azure.token_of(role.client_id, {"client_secret": secret["text"]}, p.scope)
-        return {name: answer[name] for name in _TOKEN if name in answer}
+        response = await azure.token_of(role.client_id, {"client_secret": secret["text"]}, p.scope)
+        return {name: response[name] for name in _TOKEN if name in response}
 
     @update("rotate-role/{name}", external=True)
     async def rotate_role(self, req: Request, p: StaticRoleName) -> None:
-        """Replace the secret of a static role. The old one is removed at once, and Azure may need a minute until it
-        accepts the new one everywhere."""
+        """Rotate the secret of a static role. The old one is removed immediately, and the new one can take a minute to
+        propagate in Azure.
+        """
         async with self.locks(f"static-roles/{p.name}"):
             role = await self.current_static_role(p.name)
             if role is None:
@@ -65,7 +68,9 @@ class StaticCredentialRoutes(StaticRoleRoutes):
             await self.replace_secret(p.name, role)
 
     async def _told(self, name: str, role: StaticRole) -> StaticSecret:
-        """Return the current secret. Raises InvalidRequest if it is unknown, or not for clients."""
+        """Return the current secret. Raises InvalidRequest if its value is unknown or it is for the server's
+        application.
+        """
         await self.check_not_own(role.client_id)
         secret = role.current(self.clock.time())
         if secret is None or not secret["text"]:  # Terraform looks for a part of this text

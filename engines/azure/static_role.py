@@ -1,4 +1,4 @@
-"""A static role: an existing application with one secret, which is replaced on request or in time."""
+"""The stored form of a static role: an existing application whose secret is rotated on request or on a schedule."""
 
 from __future__ import annotations
 
@@ -22,9 +22,12 @@ seconds since the epoch."""
 
 @dataclass(frozen=True, slots=True)
 class StaticRole(Settings):
-    """A static role as stored. ``secrets``: the current one, and perhaps the next, which is not valid yet. ``retired``:
-    old ones that still have to be removed from Azure. ``due``: when something has to be done next, in seconds since the
-    epoch; 0: never."""
+    """A stored static role.
+
+    ``secrets`` has the current secret and possibly the next one, which is not valid yet. ``retired`` has old secrets
+    that must still be removed from Azure. ``due`` is the time of the next action, in seconds since the epoch, or 0 if
+    there is none.
+    """
 
     application_object_id: Annotated[str, Field("Object id of an existing application.")] = ""
     rotation_period: Annotated[
@@ -56,28 +59,31 @@ class StaticRole(Settings):
 
     @property
     def grace(self) -> int:
+        """How many seconds the old and the new secret overlap."""
         return max(self.rotation_grace_period, 0) or (300 if self.rotation_grace_period == 0 else 0)
 
     def current(self, now: float) -> StaticSecret | None:
-        """The newest secret that is valid now."""
-        return next((each for each in reversed(self.secrets) if each["starts"] <= now), None)
+        """Return the newest secret that is valid at ``now``."""
+        return next((secret for secret in reversed(self.secrets) if secret["starts"] <= now), None)
 
     def lacks_next(self, now: float) -> bool:
-        """Whether the secret that will replace the current one in time is missing."""
+        """Return whether seamless rotation still has to create the next secret."""
         return self.seamless_rotation and bool(self.secrets) and self.secrets[-1]["starts"] <= now
 
     def without_ended(self, now: float) -> StaticRole:
-        """Return the role with secrets that have ended among the retired ones. The newest always stays."""
-        left = tuple(each for each in self.secrets if each["ends"] > now) or self.secrets[-1:]
+        """Return the role with its expired secrets moved to ``retired``. The newest secret always stays."""
+        remaining = tuple(secret for secret in self.secrets if secret["ends"] > now) or self.secrets[-1:]
         return replace(
-            self, secrets=left, retired=(*self.retired, *(each for each in self.secrets if each not in left))
+            self,
+            secrets=remaining,
+            retired=(*self.retired, *(secret for secret in self.secrets if secret not in remaining)),
         )
 
     def next_change(self, now: float) -> float:
-        """When another secret becomes valid, or one ends, if anything has to be done then; else 0."""
+        """Return when the next secret becomes valid or an older one expires, or 0 if no action is needed."""
         if not self.seamless_rotation or not self.secrets:
             return 0.0
-        times = (self.secrets[-1]["starts"], *(each["ends"] for each in self.secrets[:-1]))
+        times = (self.secrets[-1]["starts"], *(secret["ends"] for secret in self.secrets[:-1]))
         return float(min(time for time in times if time > now))
 
     def wire(self) -> dict[str, Any]:

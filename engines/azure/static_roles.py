@@ -1,7 +1,7 @@
-"""Static roles: ``static-roles``, and how their secrets are replaced.
+"""Static roles and the rotation of their secrets: ``static-roles``.
 
-With ``seamless_rotation``, the next secret exists in Azure long before it becomes valid, so that all of Azure knows it
-then. When the current one ends, it is removed, and another one is created.
+With ``seamless_rotation``, the next secret is created long before it becomes valid, so that it has time to propagate in
+Azure. When the current one expires, it is removed and another one is created.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from .static_role import StaticRole, StaticSecret
 
 _log = logging.getLogger(__name__)
 _DUE = "static/"
-_ROTATE = "azure/rotate"  # the type of event
+_ROTATE = "azure/rotate"
 _AGAIN_SECONDS = 60.0
 
 
@@ -52,7 +52,7 @@ class StaticRoleRoutes(CredentialRoutes):
         return None if raw is None else StaticRole.load(raw)
 
     async def current_static_role(self, name: str) -> StaticRole | None:
-        """The same, outside of the request's transaction, because what follows has transactions of its own."""
+        """Load a static role in a separate transaction, for handlers that manage their own transactions."""
         return await self.system.transact(lambda view: self.static_role(view, name))
 
     @list_("static-roles")
@@ -62,7 +62,7 @@ class StaticRoleRoutes(CredentialRoutes):
 
     @read("static-roles/{name}")
     async def read_static_role(self, req: Request, p: StaticRoleName) -> dict[str, Any]:
-        """Show a static role without its secret."""
+        """Read a static role. The secret is not returned."""
         return existing(await self.static_role(req.storage, p.name)).wire()
 
     async def static_role_exists(self, req: Request, p: StaticRoleName) -> bool:
@@ -70,23 +70,28 @@ class StaticRoleRoutes(CredentialRoutes):
 
     @update("static-roles/{name}", exists="static_role_exists", external=True)
     async def write_static_role(self, req: Request, p: StaticRoleParams) -> None:
-        """Create or change a static role. A new one gets a new secret at once, unless client_secret is given or
-        defer_initial_creds is set."""
+        """Create or update a static role. A new role immediately gets a new secret, unless client_secret or
+        defer_initial_creds is set.
+        """
         async with self.locks(f"static-roles/{p.name}"):
             await self._write(p, imports=False, rotates=not (p.defer_initial_creds or p.client_secret))
 
     @update("static-roles/{name}/import", external=True)
     async def import_static_role(self, req: Request, p: StaticRoleParams) -> None:
-        """Create a static role for a secret that the application has already. It is replaced at once, unless
-        skip_import_rotation is set."""
+        """Create a static role for an existing secret of the application. The secret is rotated immediately, unless
+        skip_import_rotation is set.
+        """
         if not p.secret_id:
             raise InvalidRequest("missing required field 'secret_id'")
         async with self.locks(f"static-roles/{p.name}"):
             await self._write(p, imports=True, rotates=not p.defer_initial_creds)
 
     async def _write(self, p: StaticRoleParams, *, imports: bool, rotates: bool) -> None:
-        """``imports``: whether secret_id counts even if the role has a secret. Terraform sends it with each change.
-        ``rotates``: whether a role that is new, or takes over a secret, gets another one at once."""
+        """Create or update a static role. The caller must hold its lock.
+
+        ``imports`` applies ``secret_id`` even to an existing role; it is otherwise ignored there, because Terraform
+        sends it with every update. ``rotates`` immediately rotates a role that is new or imports a secret.
+        """
         old = await self.current_static_role(p.name)
         config = await self.system.transact(self.config) or Config()
         role = (old or StaticRole(seamless_rotation=config.seamless_rotation)).changed(p)
@@ -95,20 +100,20 @@ class StaticRoleRoutes(CredentialRoutes):
             role = replace(role, client_id=client_id, secrets=(), retired=(*role.retired, *role.secrets))
             imports = True
         if imports and p.secret_id:
-            taken = await self._existing(role.application_object_id, p.secret_id, p.client_secret)
-            others = tuple(each for each in role.secrets if each["key_id"] != p.secret_id)
-            role = replace(role, secrets=(taken,), retired=(*role.retired, *others))
+            imported = await self._existing(role.application_object_id, p.secret_id, p.client_secret)
+            others = tuple(secret for secret in role.secrets if secret["key_id"] != p.secret_id)
+            role = replace(role, secrets=(imported,), retired=(*role.retired, *others))
         if imports and rotates:
             await self.replace_secret(p.name, role)
         else:
             await self._complete(p.name, await self._store(p.name, role))
 
     async def _existing(self, application: str, key_id: str, text: str) -> StaticSecret:
-        """Return a secret that an application has already. Raises InvalidRequest."""
-        found = await (await self.principals()).applications.get(application)
-        for each in secrets_of(found or {}):
-            if each["keyId"] == key_id:
-                starts, ends = (parse_rfc3339(each[name]) for name in ("startDateTime", "endDateTime"))
+        """Look up an existing secret of an application. Raises InvalidRequest if there is none with ``key_id``."""
+        details = await (await self.principals()).applications.get(application)
+        for secret in secrets_of(details or {}):
+            if secret["keyId"] == key_id:
+                starts, ends = (parse_rfc3339(secret[name]) for name in ("startDateTime", "endDateTime"))
                 return {"application": application, "key_id": key_id, "text": text, "starts": starts, "ends": ends}
         raise InvalidRequest(f"the application has no secret with the id {key_id[:64]!r}")
 
@@ -127,11 +132,12 @@ class StaticRoleRoutes(CredentialRoutes):
 
             await self.system.transact(forget)
 
-    # How secrets are replaced. All of this needs the role's lock
+    # Rotation. The caller of each of these methods must hold the role's lock.
 
     async def replace_secret(self, name: str, role: StaticRole) -> StaticRole:
-        """Create a secret that is valid now, and store the role with it. Remove all its others. Raises
-        InvalidRequest."""
+        """Create and store a secret that is valid immediately, and remove all others. Raises InvalidRequest on
+        failure.
+        """
         with telling_failure(self.system, [_ROTATE], f"rotate-role/{name}", _about(name)):
             retired = replace(role, secrets=(), retired=(*role.retired, *role.secrets))
             role = await self._complete(name, await self._with_new_secret(name, retired, 0.0))
@@ -142,39 +148,41 @@ class StaticRoleRoutes(CredentialRoutes):
         self.system.notify(_ROTATE, f"rotate-role/{name}", lambda: _about(name))
 
     async def _complete(self, name: str, role: StaticRole) -> StaticRole:
-        """Create the next secret of a role if it is missing, and remove old ones. Raises InvalidRequest."""
+        """Create a role's next secret if it is missing, and remove retired ones. Raises InvalidRequest on failure."""
         now = self.clock.time()
         role = role.without_ended(now)
         if role.lacks_next(now):
             role = await self._with_new_secret(name, role, max(role.secrets[-1]["ends"] - role.grace, now))
         applications = (await self.principals()).applications
-        for each in role.retired:
-            await applications.remove_secret(each["application"], each["key_id"])
-            left = tuple(other for other in role.retired if other != each)
-            role = await self._store(name, replace(role, retired=left), removed=each)
+        for secret in role.retired:
+            await applications.remove_secret(secret["application"], secret["key_id"])
+            remaining = tuple(other for other in role.retired if other != secret)
+            role = await self._store(name, replace(role, retired=remaining), removed=secret)
         return role
 
     async def _with_new_secret(self, name: str, role: StaticRole, starts: float) -> StaticRole:
-        """Create a secret, and store the role with it. ``starts``: from when on it is valid; 0: now."""
+        """Create a secret that is valid from ``starts`` (0 means now), and store the role with it."""
         if role.client_id:
             await self.check_not_own(role.client_id)  # config may have changed
-        else:  # the role is from Vault, and had no secret yet
+        else:  # migrated from Vault without a secret
             role = replace(role, client_id=await self.client_id_of(role.application_object_id))
-        application, unique, now = role.application_object_id, unique_name(), self.clock.time()
+        application, secret_name, now = role.application_object_id, unique_name(), self.clock.time()
         ends = (starts or now) + role.period
         applications = (await self.principals()).applications
-        async with self.system.intend("secret", {"application": application, "name": unique}) as intent:
-            secret = await applications.add_secret(application, unique, ends, starts)
-            made = {
+        async with self.system.intend("secret", {"application": application, "name": secret_name}) as intent:
+            secret = await applications.add_secret(application, secret_name, ends, starts)
+            record = {
                 "application": application, "key_id": secret.key_id, "text": secret.text, "starts": starts,
                 "ends": ends, "created": now,
             }  # fmt: skip
-            return await self._store(name, replace(role, secrets=(*role.secrets, made)), settles=intent)
+            return await self._store(name, replace(role, secrets=(*role.secrets, record)), settles=intent)
 
     async def _store(
         self, name: str, role: StaticRole, *, settles: Intent | None = None, removed: StaticSecret | None = None
     ) -> StaticRole:
-        """Store a role with the time when something has to be done next."""
+        """Store a role and schedule its next action. For a ``removed`` secret, also schedule a check that it is
+        gone.
+        """
         now = self.clock.time()
         unfinished = role.retired or role.lacks_next(now)
         role = replace(role, due=now + _AGAIN_SECONDS if unfinished else role.next_change(now))
@@ -187,8 +195,8 @@ class StaticRoleRoutes(CredentialRoutes):
                 self.system.schedule(view, role.due, _DUE + name)
             view.put(f"static-roles/{name}", role.dump())
             if removed is not None:
-                about = {"application": removed["application"], "key_id": removed["key_id"]}
-                self.look_again(view, Intent("secret", about, removed["key_id"], removed.get("created", 0.0)))
+                details = {"application": removed["application"], "key_id": removed["key_id"]}
+                self.look_again(view, Intent("secret", details, removed["key_id"], removed.get("created", 0.0)))
 
         await self.system.transact(keep, settles=settles)
         return role

@@ -1,9 +1,9 @@
-"""The ``gcp`` secrets engine: access tokens and service account keys of Google Cloud.
+"""The ``gcp`` secrets engine: Google Cloud access tokens and service account keys.
 
-``rolesets`` creates service accounts with the roles of their bindings. ``static_accounts`` and
-``impersonated_accounts`` are existing ones. ``secrets`` gives clients tokens and keys. ``accounts`` has what rolesets
-and static accounts have in common. ``provisioning`` gives them their roles, and ``keys`` their keys. ``bindings`` reads
-which roles are wanted, ``resources`` finds where Google has the policies of resources, and ``policies`` changes them.
+``rolesets`` creates service accounts with the roles in their bindings, while ``static_accounts`` and
+``impersonated_accounts`` use existing ones. ``secrets`` issues tokens and keys. ``accounts`` has the code shared by
+rolesets and static accounts, ``provisioning`` grants their roles, and ``keys`` manages their keys. ``bindings`` parses
+the requested roles, ``resources`` locates the IAM policies of resources, and ``policies`` updates them.
 """
 
 from .gcp import Gcp

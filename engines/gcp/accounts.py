@@ -1,4 +1,4 @@
-"""What rolesets and static accounts have in common: their settings, and how they are stored."""
+"""The settings and stored form that rolesets and static accounts share."""
 
 from __future__ import annotations
 
@@ -33,10 +33,13 @@ class AccountParams(Name):
 
 @dataclass(frozen=True, slots=True)
 class Account(Settings):
-    """A roleset or static account as stored. ``id``: the unique id of the service account, which no later one of the
-    same name has. ``text`` is what the bindings were written as. ``granted``: the roles that the account has got for
-    them, and loses with them. ``keys``: JSON keys for access tokens, the newest first. The older ones are used until
-    Google accepts it. ``renewed``: when it was created, in seconds since the epoch."""
+    """A stored roleset or static account.
+
+    ``id`` is the service account's unique ID, which differs from that of a later account with the same name. ``text``
+    is the source of the bindings. ``granted`` has the roles that were granted for the bindings and are removed with
+    them. ``keys`` has JSON keys for access tokens, newest first; older ones are used until Google accepts the newest.
+    ``renewed`` is when that key was created, in seconds since the epoch.
+    """
 
     id: str = ""
     email: str = ""
@@ -55,19 +58,21 @@ class Account(Settings):
 
     @property
     def key_ids(self) -> list[str]:
-        return [parse_key(each)["private_key_id"] for each in self.keys]
+        return [parse_key(key)["private_key_id"] for key in self.keys]
 
 
 def changed(account: Account, p: AccountParams) -> Account:
-    """Return an account with the bindings and scopes of a request. Raises InvalidRequest."""
+    """Return the account with the request's bindings and scopes. Raises InvalidRequest if the bindings are invalid."""
     if p.token_scopes and account.secret_type == TOKEN:
         account = replace(account, token_scopes=tuple(p.token_scopes))
     if "bindings" not in p.given:
         return account
-    wanted = parse_bindings(p.bindings)
-    if {name: {*roles} for name, roles in wanted.items()} == {name: {*it} for name, it in account.bindings.items()}:
-        return account  # only written in another way
-    return replace(account, text=p.bindings, bindings=wanted)
+    requested = parse_bindings(p.bindings)
+    if {name: {*roles} for name, roles in requested.items()} == {
+        name: {*roles} for name, roles in account.bindings.items()
+    }:
+        return account  # the same bindings, formatted differently
+    return replace(account, text=p.bindings, bindings=requested)
 
 
 def warnings_about(account: Account, p: AccountParams) -> list[str]:

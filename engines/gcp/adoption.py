@@ -1,4 +1,4 @@
-"""Takes over the configuration, rolesets and accounts of Vault. Google is not asked anything."""
+"""Migrates the configuration, rolesets and accounts from Vault, without calling Google Cloud."""
 
 from __future__ import annotations
 
@@ -27,24 +27,25 @@ _DURATIONS = ("ttl", "max_ttl", "identity_token_ttl", "rotation_period", "rotati
 
 
 async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of a ``gcp`` mount from ``old`` to ``new``, and report what cannot be migrated."""
     with reported(new, "config"):
         if stored := old.json("config"):
             config = _config(stored).scheduled(Config(), engine.clock.time())
             await new.run(partial(_keep_config, engine=engine, config=config))
     for folder in ("roleset/", "static-account/"):
-        for place in old.keys(folder):
-            with reported(new, place):
-                stored = old.json(place)
-                report_unknown(new, place, stored, _OF_ACCOUNTS)
-                await new.put(place, _account(stored, stored.get("AccountId") or stored, place, new).dump())
-    for place in old.keys("impersonated-account/"):
-        with reported(new, place):
-            stored = old.json(place)
-            report_unknown(new, place, stored, _OF_ACCOUNTS)
+        for path in old.keys(folder):
+            with reported(new, path):
+                stored = old.json(path)
+                report_unknown(new, path, stored, _OF_ACCOUNTS)
+                await new.put(path, _account(stored, stored.get("AccountId") or stored, path, new).dump())
+    for path in old.keys("impersonated-account/"):
+        with reported(new, path):
+            stored = old.json(path)
+            report_unknown(new, path, stored, _OF_ACCOUNTS)
             account = ImpersonatedAccount(
                 stored["EmailOrId"], tuple(stored["TokenScopes"]), stored.get("Ttl") or 0, stored["Project"]
             )
-            await new.put(place, account.dump())
+            await new.put(path, account.dump())
     if count := len([*old.keys("wal/")]):
         new.leave("roleset", f"{count} changes were interrupted: look in Google for service accounts that nobody uses")
 
@@ -63,8 +64,8 @@ def _config(stored: Mapping[str, Any]) -> Config:
     return config
 
 
-def _account(stored: Mapping[str, Any], id: Mapping[str, str], place: str, new: NewMount) -> Account:
-    """``id``: the address and the project of the service account."""
+def _account(stored: Mapping[str, Any], id: Mapping[str, str], path: str, new: NewMount) -> Account:
+    """Convert a Vault roleset or static account. ``id`` has the email address and project of its service account."""
     bindings, tokens = {}, stored.get("TokenGen") or {}
     key = tokens.get("B64KeyJSON")
     for name, roles in (stored.get("Bindings") or {}).items():
@@ -72,7 +73,7 @@ def _account(stored: Mapping[str, Any], id: Mapping[str, str], place: str, new: 
             resources.parse(name)
         except InvalidRequest as problem:
             new.leave(
-                place, f"remove the roles of {id['EmailOrId']} there yourself when it is not used any more: {problem}"
+                path, f"remove the roles of {id['EmailOrId']} there yourself when it is not used any more: {problem}"
             )
         else:
             bindings[name] = sorted(roles)
@@ -84,7 +85,7 @@ def _account(stored: Mapping[str, Any], id: Mapping[str, str], place: str, new: 
 
 
 def adopted_lease(secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
-    """See ``Engine.adopted_lease``. Access tokens end by themselves."""
+    """Convert a Vault key lease; see ``Engine.adopted_lease``. Access tokens need no lease, because they expire."""
     if secret_type != KEY:
         return None
     _, project, _, email, _, id = str(internal["key_name"]).split("/")

@@ -25,11 +25,15 @@ _ROLE = re.compile(r"roles/[\w.]+|(projects|organizations)/[\w.:-]+/roles/[\w.]+
 
 
 def _text(raw: Any) -> str:
-    """Bindings can also be written as they are shown: a map with the roles of each resource."""
+    """Convert the ``bindings`` parameter to text. It may also be a map from resources to roles, as a read returns
+    it.
+    """
     if not isinstance(raw, dict):
         text: str = STRING.parse(raw)
         return text
-    document = raw if raw.keys() == {"resource"} else {"resource": {name: {"roles": it} for name, it in raw.items()}}
+    document = (
+        raw if raw.keys() == {"resource"} else {"resource": {name: {"roles": roles} for name, roles in raw.items()}}
+    )
     return orjson.dumps(document).decode()
 
 
@@ -37,8 +41,10 @@ BINDINGS = Wire("string", STRING.schema, _text, str)
 
 
 def parse_bindings(text: str) -> dict[str, list[str]]:
-    """Parse HCL or JSON, perhaps in base64. Returns the roles by the names of resources. Raises InvalidRequest."""
-    found: dict[str, list[str]] = {}
+    """Parse HCL or JSON, optionally base64-encoded, into roles by resource name. Raises InvalidRequest if it is
+    invalid.
+    """
+    bindings: dict[str, list[str]] = {}
     try:
         document = parse_hcl(decode_text(text))
         for item in document.items:
@@ -46,17 +52,17 @@ def parse_bindings(text: str) -> dict[str, list[str]]:
                 raise HclError(f"there is only resource, not {item.key[:64]!r}", item.line)
         for (name,), block, line in document.blocks("resource", 1):
             resources.parse(name)
-            found[name] = [*dict.fromkeys([*found.get(name, ()), *_roles(block, line)])]
+            bindings[name] = [*dict.fromkeys([*bindings.get(name, ()), *_roles(block, line)])]
     except (HclError, InvalidRequest) as error:
         raise InvalidRequest(f"unable to parse bindings: {error}") from None
-    return found
+    return bindings
 
 
 def _roles(block: Block, line: int) -> list[str]:
-    """Raises HclError."""
+    """Return the roles of a ``resource`` block. Raises HclError if the block is invalid."""
     if not block.items:
         raise HclError("roles are missing", line)
-    found = []
+    roles = []
     for item in block.items:
         if item.key != "roles" or not isinstance(item.value, list):
             raise HclError("a resource has only roles, which are a list", item.line)
@@ -66,10 +72,10 @@ def _roles(block: Block, line: int) -> list[str]:
                     f"{str(role)[:128]!r} is not a role: use roles/R, projects/P/roles/R or organizations/O/roles/R",
                     item.line,
                 )
-            found.append(role)
-    return found
+            roles.append(role)
+    return roles
 
 
 def checksum(text: str) -> str:
-    """Leases contain it, so that one notices if the bindings have changed."""
+    """Return a hash of the bindings text. Leases store it to detect that the bindings have changed."""
     return b64encode(hashlib.sha256(text.encode()).digest()).decode()

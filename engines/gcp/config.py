@@ -1,4 +1,4 @@
-"""How to reach Google Cloud, and how long keys live: ``config``."""
+"""The Google Cloud connection settings and the TTLs of keys: ``config``."""
 
 from __future__ import annotations
 
@@ -50,8 +50,10 @@ class Config(GoogleConfig):
         return [_NO_FEDERATION] * bool(self.identity_token_audience) + [_SAME_NAMES] * bool(names_repeat)
 
     def account_id(self, roleset: str, display_name: str, now: float) -> str:
-        """Return the id of a new service account, which is the first part of its e-mail address. Raises
-        InvalidRequest."""
+        """Generate the ID of a new service account, which is the local part of its email address.
+
+        Raises InvalidRequest if ``username_template`` produces an invalid ID.
+        """
         if not self.username_template:
             end = f"-{int(now)}"
             start = re.sub(r"[^a-z0-9-]+", "-", f"vault{roleset.lower()}")
@@ -77,12 +79,12 @@ class Configured(GoogleRotation[Config]):
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the configuration, without the private key."""
+        """Read the configuration. The private key is not returned."""
         return existing(await self.config(req.storage)).wire()
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Set how Google Cloud is reached. A change affects only the settings and services in the request."""
+        """Configure the connection to Google Cloud. Settings and services that are omitted keep their values."""
         old = await self.configured(req.storage)
         config = old.changed(p)
         self.keep(req.storage, old, config.scheduled(old, self.clock.time()))

@@ -12,7 +12,7 @@ from .static_accounts import StaticAccountRoutes
 
 
 class Gcp(RolesetRoutes, StaticAccountRoutes, SecretRoutes, ImpersonatedAccountRoutes):
-    """Give out access tokens and keys of service accounts of Google Cloud."""
+    """Generate access tokens and keys for Google Cloud service accounts."""
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         from .adoption import adopted_lease

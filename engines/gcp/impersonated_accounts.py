@@ -19,12 +19,12 @@ from .config import Configured
 from .secrets import shown_token
 from .static_accounts import existing
 
-_LIFETIME = 3600  # of a token, unless the organization allows more
+_LIFETIME = 3600  # the limit, unless the organization raises it
 
 
 @dataclass(frozen=True, slots=True)
 class ImpersonatedAccount(Settings):
-    """An impersonated account as stored. ``project``: that of the service account."""
+    """A stored impersonated account. ``project`` is the service account's project."""
 
     service_account_email: Annotated[str, Field("E-mail address of the service account.")] = ""
     token_scopes: Scopes = ()
@@ -52,7 +52,7 @@ class ImpersonatedAccountRoutes(Configured):
 
     @read("impersonated-account/{name}")
     async def read_impersonated_account(self, req: Request, p: Name) -> dict[str, Any]:
-        """Show an impersonated account."""
+        """Read an impersonated account."""
         account = await self.impersonated(req.storage, p.name)
         if account is None:
             raise NotFound
@@ -63,13 +63,13 @@ class ImpersonatedAccountRoutes(Configured):
 
     @update("impersonated-account/{name}", exists="impersonated_account_exists")
     async def write_impersonated_account(self, req: Request, p: ImpersonatedAccountParams) -> None:
-        """Create or change an impersonated account. The service account must exist."""
+        """Create or update an impersonated account. The service account must exist."""
         old = await self.impersonated(req.storage, p.name)
         account = (old or ImpersonatedAccount()).changed(p)
         if old is not None and account.service_account_email != old.service_account_email:
             raise InvalidRequest(f'cannot update email - currently "{old.service_account_email}"')
-        found = await existing(await self.google(req.storage), account.service_account_email)
-        stored = ImpersonatedAccount(found.email, account.token_scopes, account.ttl, found.project)
+        service_account = await existing(await self.google(req.storage), account.service_account_email)
+        stored = ImpersonatedAccount(service_account.email, account.token_scopes, account.ttl, service_account.project)
         req.storage.put(f"impersonated-account/{p.name}", stored.dump())
         req.notify(f"gcp/impersonated-account-{req.op}", lambda: {"name": p.name})
 
@@ -89,15 +89,17 @@ class ImpersonatedAccountRoutes(Configured):
             raise InvalidRequest(f'impersonated account "{p.name}" does not exist')
         google, config, warnings = await self.google(req.storage), await self.configured(req.storage), []
         seconds = account.ttl or min(config.ttl or _LIFETIME, _LIFETIME)
-        for limit, most in (
+        for limit, max_seconds in (
             ("max_ttl in config", config.max_ttl),
             ("max_lease_ttl of the mount", self.system.max_ttl()),
         ):
-            if 0 < most < seconds:
-                seconds = most
+            if 0 < max_seconds < seconds:
+                seconds = max_seconds
                 warnings.append(f"the token is valid for {seconds} seconds only, because of {limit}")
         path = f"{account_path(account.service_account_email)}:generateAccessToken"
         body = {"scope": account.token_scopes, "lifetime": f"{seconds}s"}
-        made, now = await google.ask("POST", "iamcredentials", path, body=body), self.clock.time()
-        token = shown_token(str(made.get("accessToken")), round(parse_rfc3339(str(made["expireTime"])) - now), now)
+        response, now = await google.ask("POST", "iamcredentials", path, body=body), self.clock.time()
+        token = shown_token(
+            str(response.get("accessToken")), round(parse_rfc3339(str(response["expireTime"])) - now), now
+        )
         return Response(token, warnings=warnings)

@@ -1,4 +1,4 @@
-"""Keys of service accounts. Each is announced before it is created, so that there is none that nobody knows."""
+"""Service account keys. An intent is recorded before each key is created, so that none is ever orphaned."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ from .config import Configured
 
 @dataclass(frozen=True, slots=True)
 class NewKey:
-    """``answer``: that of Google. ``intent``: settle it when it is stored who has the key."""
+    """A newly created key. ``response`` is Google's. Settle ``intent`` in the transaction that stores the key's
+    owner.
+    """
 
     id: str
     answer: Mapping[str, Any]
@@ -34,26 +36,26 @@ class KeyRoutes(Configured):
     async def new_key(
         self, google: Google, email: str, project: str, algorithm: str = ALGORITHM, type: str = FILE
     ) -> AsyncIterator[NewKey]:
-        """Create a key. The block stores who has it, and calls ``record_key`` in the same transaction."""
+        """Create a key. The ``with`` block must store its owner and call ``record_key`` in the same transaction."""
         async with self.lock(f"keys/{email}"):
             path = account_path(email, project)
             details = {"email": email, "project": project, "others": await keys_before(google, path)}
             async with self.system.intend("key", details) as intent:
-                made = await settled_if_refused(self.system, intent, create_key(google, path, algorithm, type))
-                yield NewKey(made["name"].rpartition("/")[2], made, intent)
+                response = await settled_if_refused(self.system, intent, create_key(google, path, algorithm, type))
+                yield NewKey(response["name"].rpartition("/")[2], response, intent)
 
     async def current_google(self) -> Google:
-        """Like ``google``, outside of the request's transaction, which would fail if the configuration changes."""
+        """Like ``google``, but outside the request's transaction, which would fail if the configuration changed."""
         return await self.system.transact(self.google)
 
     def record_key(self, storage: View, email: str, id: str) -> None:
-        """Store that a key is known, so that ``settle_key`` does not take it for that of an interrupted request."""
+        """Record that a key is in use, so that ``settle_key`` does not mistake it for an orphan."""
         storage.put(f"keys/{email}/{id}", b"{}")
 
     async def forget_keys(self, storage: View, email: str, id: str = "") -> None:
-        """``id``: only this one."""
-        for each in [id] if id else await storage.list(f"keys/{email}/"):
-            storage.delete(f"keys/{email}/{each}")
+        """Delete the record of the key ``id``, or of all of the account's keys if ``id`` is empty."""
+        for key_id in [id] if id else await storage.list(f"keys/{email}/"):
+            storage.delete(f"keys/{email}/{key_id}")
 
     @recover("key")
     async def settle_key(self, req: Request, intent: Intent) -> None:
@@ -61,13 +63,16 @@ class KeyRoutes(Configured):
         email, path = intent.details["email"], account_path(intent.details["email"], intent.details["project"])
         async with self.lock(f"keys/{email}"):
             google = await self.current_google()
-            known = {*intent.details["others"], *await self.system.transact(lambda view: view.list(f"keys/{email}/"))}
+            known_ids = {
+                *intent.details["others"],
+                *await self.system.transact(lambda view: view.list(f"keys/{email}/")),
+            }
             try:
-                found = await keys_of(google, path)
+                created_by_id = await keys_of(google, path)
             except ApiError as error:
-                if error.answered == 404:  # the account is gone, with its keys
+                if error.answered == 404:  # the account and its keys no longer exist
                     return
                 raise
-            for id, created in found.items():
-                if id not in known and is_from(created, intent.time):
+            for id, created in created_by_id.items():
+                if id not in known_ids and is_from(created, intent.time):
                     await delete_key(google, path, id)

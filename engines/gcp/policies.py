@@ -1,7 +1,7 @@
-"""Roles of a service account on resources.
+"""Reads and updates a service account's roles in the IAM policies of resources.
 
-A policy is read, changed and written back with its etag. If somebody else has changed it meanwhile, that is repeated
-(cloud.google.com/iam/docs/allow-policies#etag). Bindings of others and bindings with conditions stay as they are.
+A policy is read, modified and written back with its etag, and this is retried after a concurrent change
+(cloud.google.com/iam/docs/allow-policies#etag). Other members' bindings and conditional bindings are left unchanged.
 """
 
 from __future__ import annotations
@@ -22,18 +22,20 @@ _STALE = (409, 412)
 _IN_DATASETS: Final = {
     "OWNER": "roles/bigquery.dataOwner", "WRITER": "roles/bigquery.dataEditor", "READER": "roles/bigquery.dataViewer",
 }  # fmt: skip
-"""Roles as BigQuery shows them, and as they are named elsewhere."""
+"""Maps BigQuery's legacy dataset roles to their IAM names."""
 
 
 async def held(google: Google, resource: Resource, email: str) -> set[str]:
-    """Return the roles that an account has on a resource, without conditions. Raises InvalidRequest."""
-    found = await _read(google, resource)
+    """Return the unconditional roles of an account on a resource. Raises InvalidRequest if the policy cannot be
+    read.
+    """
+    policy = await _read(google, resource)
     if resource.is_dataset:
-        return {_role(each) for each in found.get("access", ()) if _is_access_of(each, email)}
+        return {_role(entry) for entry in policy.get("access", ()) if _is_access_of(entry, email)}
     return {
-        each["role"]
-        for each in found.get("bindings", ())
-        if "condition" not in each and f"serviceAccount:{email}" in each.get("members", ())
+        entry["role"]
+        for entry in policy.get("bindings", ())
+        if "condition" not in entry and f"serviceAccount:{email}" in entry.get("members", ())
     }
 
 
@@ -77,20 +79,20 @@ async def _write(google: Google, resource: Resource, policy: Mapping[str, Any]) 
 def with_roles(policy: Mapping[str, Any], email: str, add: Collection[str], remove: Collection[str]) -> dict[str, Any]:
     """Return a policy with changed roles of an account (cloud.google.com/iam/docs/reference/rest/v1/Policy)."""
     member, missing, bindings = f"serviceAccount:{email}", set(add), []
-    for each in policy.get("bindings", ()):
-        role, members = each["role"], each.get("members", [])
-        if "condition" not in each and role in remove:
-            members = [who for who in members if who != member and not who.startswith(f"deleted:{member}?")]
+    for binding in policy.get("bindings", ()):
+        role, members = binding["role"], binding.get("members", [])
+        if "condition" not in binding and role in remove:
+            members = [other for other in members if other != member and not other.startswith(f"deleted:{member}?")]
             if not members:
                 continue
-        elif "condition" not in each and role in missing:
+        elif "condition" not in binding and role in missing:
             members = members if member in members else [*members, member]
             missing.discard(role)
-        bindings.append(each | {"members": members})
+        bindings.append(binding | {"members": members})
     bindings += [{"role": role, "members": [member]} for role in sorted(missing)]
     if bindings == policy.get("bindings", []):
         return dict(policy)
-    versions = {"version": 3} if any("condition" in each for each in bindings) else {}
+    versions = {"version": 3} if any("condition" in binding for binding in bindings) else {}
     return {**policy, **versions, "bindings": bindings}
 
 
@@ -98,13 +100,16 @@ def with_access(
     dataset: Mapping[str, Any], email: str, add: Collection[str], remove: Collection[str]
 ) -> dict[str, Any]:
     """Return a dataset with changed roles of an account (cloud.google.com/bigquery/docs/reference/rest/v2/datasets)."""
-    access = [each for each in dataset.get("access", ()) if not (_is_access_of(each, email) and _role(each) in remove)]
-    present = {_role(each) for each in access if _is_access_of(each, email)}
+    access = [
+        entry for entry in dataset.get("access", ()) if not (_is_access_of(entry, email) and _role(entry) in remove)
+    ]
+    present = {_role(entry) for entry in access if _is_access_of(entry, email)}
     access += [{"role": role, "userByEmail": email} for role in sorted({*add} - present)]
     return {**dataset, "access": access}
 
 
 def _is_access_of(access: Mapping[str, Any], email: str) -> bool:
+    """Return whether a dataset access entry is an unconditional one for this account, even if that was deleted."""
     if "condition" in access:
         return False
     member = str(access.get("iamMember", ""))
@@ -112,5 +117,6 @@ def _is_access_of(access: Mapping[str, Any], email: str) -> bool:
 
 
 def _role(access: Mapping[str, Any]) -> str:
+    """Return the IAM name of the role in a dataset access entry."""
     role = str(access.get("role"))
     return _IN_DATASETS.get(role, role)

@@ -1,6 +1,6 @@
-"""Gives service accounts their roles and keys, and removes what nobody uses any more.
+"""Grants roles and keys to service accounts, and cleans up unused ones.
 
-Whatever is created in Google is announced first. ``settle`` then compares it with what is stored.
+An intent is recorded before anything is created in Google Cloud. ``settle`` later compares it with what is stored.
 """
 
 from __future__ import annotations
@@ -22,54 +22,57 @@ from .accounts import Account
 from .keys import KeyRoutes
 
 NEW_SECONDS = 300.0
-"""After this time, all of Google knows a new key."""
+"""How long a new key takes to propagate in Google Cloud."""
 
 
 class Provisioning(KeyRoutes):
     async def account(self, storage: ReadView, place: str) -> Account | None:
-        """``place``: where it is stored, such as ``roleset/NAME``."""
+        """Load the roleset or static account at a storage key such as ``roleset/NAME``, or return None."""
         raw = await storage.get(place)
         return None if raw is None else Account.load(raw)
 
-    async def current(self, place: str) -> Account | None:
-        """Like ``account``, outside of the request's transaction, which would fail if it changes."""
-        return await self.system.transact(lambda view: self.account(view, place))
+    async def current(self, storage_key: str) -> Account | None:
+        """Like ``account``, but outside the request's transaction, which would fail if the account changed."""
+        return await self.system.transact(lambda view: self.account(view, storage_key))
 
     async def grant(self, google: Google, email: str, roles: policies.Roles) -> None:
-        for name, wanted in roles.items():
-            await self._change_policy(google, name, email, add=wanted)
+        """Add ``roles`` for the service account to the IAM policy of each resource."""
+        for name, resource_roles in roles.items():
+            await self._change_policy(google, name, email, add=resource_roles)
 
     async def _change_policy(self, google: Google, name: str, email: str, **changes: Collection[str]) -> None:
-        async with self.lock(f"policy/{name}"):  # otherwise, one of two changes at the same time would be repeated
+        async with self.lock(f"policy/{name}"):  # avoids retries caused by our own concurrent updates
             await policies.change(google, resources.parse(name), email, **changes)
 
-    async def with_new_key(self, google: Google, place: str, account: Account) -> None:
-        """Give an account a new key for access tokens, and store both."""
+    async def with_new_key(self, google: Google, storage_key: str, account: Account) -> None:
+        """Create a new key for an account's access tokens, and store the account with it."""
         async with self.new_key(google, account.email, account.project) as new:
 
             async def store(view: View) -> None:
                 keys = (key_file(new.answer), *account.keys)
                 self.record_key(view, account.email, new.id)
-                self.store(view, place, replace(account, keys=keys, renewed=self.clock.time()))
+                self.store(view, storage_key, replace(account, keys=keys, renewed=self.clock.time()))
 
             await self.system.transact(store, settles=new.intent)
 
-    def store(self, storage: View, place: str, account: Account) -> None:
-        """Store an account. If it has old keys, they are deleted when Google accepts the new one."""
-        storage.put(place, account.dump())
+    def store(self, storage: View, storage_key: str, account: Account) -> None:
+        """Store an account, and schedule the deletion of any old keys for when the new one has propagated."""
+        storage.put(storage_key, account.dump())
         if len(account.keys) > 1:
-            self.system.schedule(storage, account.renewed + NEW_SECONDS, place)
+            self.system.schedule(storage, account.renewed + NEW_SECONDS, storage_key)
 
-    async def store_scopes(self, place: str, account: Account) -> None:
+    async def store_scopes(self, storage_key: str, account: Account) -> None:
+        """Update only the token scopes of the stored account."""
+
         async def change(view: View) -> None:
-            current = await self.account(view, place)
+            current = await self.account(view, storage_key)
             if current is not None:
-                view.put(place, replace(current, token_scopes=account.token_scopes).dump())
+                view.put(storage_key, replace(current, token_scopes=account.token_scopes).dump())
 
         await self.system.transact(change)
 
     async def due(self, storage: View, id: str) -> None:
-        """Delete the old keys of an account, whose place is ``id``, unless this is about something else."""
+        """Delete the old keys of the account with the storage key ``id``. Other IDs are passed to the base class."""
         account = await self.current(id) if id.startswith(("roleset/", "static-account/")) else None
         if account is None:
             await super().due(storage, id)
@@ -89,26 +92,29 @@ class Provisioning(KeyRoutes):
         if current is not None and current.keys == account.keys:
             storage.put(id, replace(current, keys=current.keys[:1]).dump())
 
-    # What nobody uses any more
+    # Cleanup of unused resources
 
     async def remove_unused(
         self,
-        place: str,
+        storage_key: str,
         unused: Mapping[str, Any],
         store: Callable[[View], Awaitable[None]],
         settles: Intent | None = None,
     ) -> list[str]:
-        """Run ``store``, and then remove what ``place`` does not use any more. If this fails, it is repeated in the
-        background. Returns a warning then. ``unused``: see ``settle``."""
+        """Run ``store`` in a transaction, and then remove what the account no longer uses. See ``settle`` for
+        ``unused``.
+
+        If the removal fails, it is retried in the background, and a warning is returned.
+        """
         is_stored = False
         try:
-            async with self.system.intend("account", {"place": place, **unused}) as intent:
+            async with self.system.intend("account", {"place": storage_key, **unused}) as intent:
                 await self.system.transact(store, settles=settles)
                 is_stored = True
                 await self.settle(intent.details)
 
                 async def end(view: View) -> None:
-                    if unused["marks"] is not None:  # Google may not have shown a young account yet
+                    if unused["marks"] is not None:  # a new account may not have been visible yet
                         only_account = {**intent.details, "granted": {}, "keys": []}
                         self.look_again(view, replace(intent, details=only_account))
 
@@ -127,37 +133,44 @@ class Provisioning(KeyRoutes):
             await self.settle(intent.details)
 
     async def settle(self, details: Mapping[str, Any]) -> None:
-        """Remove everything in ``details`` that the roleset or static account at ``place`` does not use: the roles
-        ``granted``, the keys ``keys``, and the service account itself, if its fields have the values in ``marks``;
-        None: it is not to be removed. The lock of the place is needed."""
+        """Remove everything in ``details`` that the roleset or static account at its ``place`` does not use.
+
+        That covers the roles in ``granted``, the ``keys``, and the service account itself if its fields match
+        ``marks``. If ``marks`` is None, the service account is kept. The caller must hold the account's lock.
+        """
         email, project, google = details["email"], details["project"], await self.current_google()
-        used = await self.system.transact(partial(self._user_of, details=details))
+        owner = await self.system.transact(partial(self._user_of, details=details))
         problem: InvalidRequest | None = None
         for name, roles in details["granted"].items():
-            if left := {*roles} - {*(used.granted.get(name, ()) if used else ())}:
+            if unused_roles := {*roles} - {*(owner.granted.get(name, ()) if owner else ())}:
                 try:
-                    await self._change_policy(google, name, email, remove=left)
+                    await self._change_policy(google, name, email, remove=unused_roles)
                 except InvalidRequest as error:
-                    if not (isinstance(error, ApiError) and error.answered == 404):  # gone, with its policy
+                    if not (isinstance(error, ApiError) and error.answered == 404):  # 404: resource was deleted
                         problem = error
-        if used is None and details["marks"] is not None:
+        if owner is None and details["marks"] is not None:
             await _delete_account(google, email, project, details["marks"])
             await self.system.transact(partial(self.forget_keys, email=email))
         else:
-            for id in {*details["keys"]} - {*(used.key_ids if used else ())}:
+            for id in {*details["keys"]} - {*(owner.key_ids if owner else ())}:
                 await delete_key(google, account_path(email, project), id)
                 await self.system.transact(partial(self.forget_keys, email=email, id=id))
         if problem is not None:
             raise problem
 
     async def _user_of(self, view: View, details: Mapping[str, Any]) -> Account | None:
-        """Return the roleset or static account that uses what is in ``details``. It may have found roles there already
-        that an interrupted request had given. They are its own from now on."""
+        """Return the roleset or static account that uses the service account in ``details``, or None.
+
+        An interrupted request may have granted roles that the account then took for pre-existing ones. These are added
+        to its ``granted`` roles, so that they are removed with it.
+        """
         account = await self.account(view, details["place"])
         if account is None or account.email != details["email"]:
             return None
-        given = {name: {*details["granted"].get(name, ()), *account.granted.get(name, ())} for name in account.bindings}
-        granted = {name: [role for role in roles if role in given[name]] for name, roles in account.bindings.items()}
+        managed = {
+            name: {*details["granted"].get(name, ()), *account.granted.get(name, ())} for name in account.bindings
+        }
+        granted = {name: [role for role in roles if role in managed[name]] for name, roles in account.bindings.items()}
         changed = replace(account, granted={name: roles for name, roles in granted.items() if roles})
         if changed != account:
             view.put(details["place"], changed.dump())
@@ -167,7 +180,7 @@ class Provisioning(KeyRoutes):
 def unused(
     account: Account, granted: policies.Roles | None = None, marks: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
-    """Describe for ``settle`` what an account has."""
+    """Describe an account's roles and keys in the form that ``settle`` takes."""
     return {
         "email": account.email, "project": account.project, "marks": marks, "keys": account.key_ids,
         "granted": account.granted if granted is None else granted,
@@ -175,11 +188,11 @@ def unused(
 
 
 async def _delete_account(google: Google, email: str, project: str, marks: Mapping[str, str]) -> None:
-    """Delete a service account, but not another one that somebody has created with the same name."""
+    """Delete a service account if its fields match ``marks``, which protects another account with the same name."""
     try:
-        found = await google.ask("GET", "iam", account_path(email, project))
-        if all(found.get(name) == value for name, value in marks.items()):
-            await google.ask("DELETE", "iam", account_path(str(found["uniqueId"]), project))
+        service_account = await google.ask("GET", "iam", account_path(email, project))
+        if all(service_account.get(name) == value for name, value in marks.items()):
+            await google.ask("DELETE", "iam", account_path(str(service_account["uniqueId"]), project))
     except ApiError as error:
         if error.answered != 404:
             raise

@@ -1,8 +1,8 @@
-"""Names of resources in bindings, and where Google has their IAM policies.
+"""Parses the resource names in bindings, and locates their IAM policies.
 
-A resource has a full name (``//pubsub.googleapis.com/projects/shop/topics/orders``), a URL, or a name without the
-service if its type says which one it is (``projects/shop/topics/orders``). Access tokens are sent only to services of
-Google, whatever a name contains.
+A resource has a full name (``//pubsub.googleapis.com/projects/shop/topics/orders``), a URL, or a relative name if its
+type implies the service (``projects/shop/topics/orders``). Access tokens are sent only to Google's services, whatever a
+name contains.
 """
 
 from __future__ import annotations
@@ -50,13 +50,13 @@ _TYPES: Final[Mapping[str, str]] = {
     "spanner": "projects/instances/backups projects/instances/databases",
     "storage": "b b/o",
 }
-"""The types of resources that only one service has, or that are nearly always meant."""
+"""The resource types that imply a service, because it is the only one that has them or is nearly always meant."""
 
 _SERVICES: Final = {type: service for service, types in _TYPES.items() for type in types.split()}
 _VERSIONS: Final[Mapping[str, str]] = {
     "bigquery": "v2", "bigtableadmin": "v2", "cloudresourcemanager": "v3", "cloudtasks": "v2", "logging": "v2",
 }  # fmt: skip
-"""All others are of version 1."""
+"""All other services use v1."""
 _READ_BY_POST: Final = frozenset({
     "aiplatform", "bigquery", "bigqueryconnection", "bigtableadmin", "cloudresourcemanager", "cloudtasks",
     "containeranalysis", "datacatalog", "dataproc", "iap", "logging", "securitycenter", "servicedirectory",
@@ -74,7 +74,7 @@ _LONGEST = 2048
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """``path``: at its service, quoted for URLs."""
+    """A Google Cloud resource. ``path`` is its URL-encoded path in the service's API."""
 
     name: str
     service: str
@@ -82,12 +82,12 @@ class Resource:
 
     @property
     def is_dataset(self) -> bool:
-        """Whether it is a dataset of BigQuery, which has a list of access rights instead of a policy."""
+        """Whether this is a BigQuery dataset, which has an access list instead of an IAM policy."""
         return self.service == "bigquery" and self.path.count("/") == 6
 
     @property
     def reading(self) -> tuple[str, str, dict[str, str], dict[str, object] | None]:
-        """How its policy is requested with all conditions: the method, the path, the query and the body."""
+        """The method, path, query and body of the request that reads the policy, including conditions."""
         if self.service == "storage":
             return "GET", f"{self.path}/iam", {"optionsRequestedPolicyVersion": "3"}, None
         if self.service == "compute":
@@ -99,14 +99,14 @@ class Resource:
 
     @property
     def writing(self) -> tuple[str, str]:
-        """How its policy is replaced: the method and the path."""
+        """The method and path of the request that replaces the policy."""
         if self.service == "storage":
             return "PUT", f"{self.path}/iam"
         return "POST", self.path + ("/setIamPolicy" if self.service == "compute" else ":setIamPolicy")
 
 
 def parse(name: str) -> Resource:
-    """Find the resource that a binding names. Raises InvalidRequest."""
+    """Parse the resource name of a binding. Raises InvalidRequest if it is invalid."""
     try:
         if len(name) > _LONGEST or not name.isprintable():
             raise ValueError
@@ -130,7 +130,10 @@ def parse(name: str) -> Resource:
 
 
 def _found(name: str, service: str, version: str, segments: list[str]) -> Resource:
-    """``service`` and ``version``: if the name contains them. Raises ValueError and LookupError."""
+    """Build a resource from the path segments of its name. ``service`` and ``version`` are empty if the name has none.
+
+    Raises ValueError if the path is malformed, and LookupError if the service cannot be inferred.
+    """
     if segments[:2] == ["projects", "_"]:  # the full names of buckets begin with this
         segments = segments[2:]
     if service == "storage" and len(segments) == 1:
@@ -139,13 +142,13 @@ def _found(name: str, service: str, version: str, segments: list[str]) -> Resour
         segments = [*segments[:3], *filter(None, ["/".join(segments[3:])])]
     if segments[2:3] == ["global"]:
         del segments[2]
-    types, ids = [_OTHER_TYPES.get(each, each) for each in segments[::2]], segments[1::2]
+    types, ids = [_OTHER_TYPES.get(segment, segment) for segment in segments[::2]], segments[1::2]
     if len(types) != len(ids) or not all(map(_TYPE.fullmatch, types)) or {"", ".", ".."} & {*ids}:
         raise ValueError
     service = service or _SERVICES["/".join(types)]
     pairs = [part for pair in zip(types, ids, strict=True) for part in pair]
     if service == "compute" and types[1] not in ("regions", "zones"):
         pairs.insert(2, "global")
-    begin = [service] if service in _IN_PATH else []
-    path = "/".join(quote(each, safe="@:") for each in (*begin, version or _VERSIONS.get(service, "v1"), *pairs))
+    prefix = [service] if service in _IN_PATH else []
+    path = "/".join(quote(segment, safe="@:") for segment in (*prefix, version or _VERSIONS.get(service, "v1"), *pairs))
     return Resource(name, service, f"/{path}")

@@ -35,7 +35,7 @@ class RolesetRoutes(Provisioning):
 
     @read("roleset/{name}")
     async def read_roleset(self, req: Request, p: Name) -> dict[str, Any]:
-        """Show a roleset."""
+        """Read a roleset."""
         account = existing(await self.account(req.storage, f"roleset/{p.name}"))
         scopes = {"token_scopes": account.token_scopes} if account.secret_type == TOKEN else {}
         return {
@@ -52,39 +52,40 @@ class RolesetRoutes(Provisioning):
 
     @update("roleset/{name}", exists="roleset_exists", external=True)
     async def write_roleset(self, req: Request, p: RolesetParams) -> Response | None:
-        """Create or change a roleset. With new bindings, it gets a new service account, and keys of the old one stop to
-        work."""
-        place = f"roleset/{p.name}"
-        async with self.lock(place):
-            old = await self.current(place)
-            wanted = _wanted(p, old)
-            warnings = warnings_about(wanted, p)
-            if old is not None and wanted.bindings == old.bindings:
-                await self.store_scopes(place, wanted)
+        """Create or update a roleset. If the bindings change, it gets a new service account, and the keys of the old
+        one stop working.
+        """
+        storage_key = f"roleset/{p.name}"
+        async with self.lock(storage_key):
+            old = await self.current(storage_key)
+            desired = _wanted(p, old)
+            warnings = warnings_about(desired, p)
+            if old is not None and desired.bindings == old.bindings:
+                await self.store_scopes(storage_key, desired)
             else:
-                warnings += await self._give_account(req, p.name, old, wanted)
+                warnings += await self._give_account(req, p.name, old, desired)
         self.system.notify(f"gcp/roleset-{req.op}", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
     @delete("roleset/{name}", external=True, loses="details")
     async def delete_roleset(self, req: Request, p: Name) -> Response | None:
-        """Delete a roleset with its service account. Keys and tokens of the account stop to work."""
-        place = f"roleset/{p.name}"
+        """Delete a roleset and its service account. The account's keys and tokens stop working."""
+        storage_key = f"roleset/{p.name}"
 
         async def forget(view: View) -> None:
-            view.delete(place)
+            view.delete(storage_key)
 
-        async with self.lock(place):
-            old = await self.current(place)
+        async with self.lock(storage_key):
+            old = await self.current(storage_key)
             if old is None:
                 return None
-            warnings = await self.remove_unused(place, _with_account(old), forget)
+            warnings = await self.remove_unused(storage_key, _with_account(old), forget)
         self.system.notify("gcp/roleset-delete", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
     @update("roleset/{name}/rotate", external=True)
     async def rotate_roleset(self, req: Request, p: Name) -> Response | None:
-        """Replace the service account of a roleset. Keys and tokens of the old one stop to work."""
+        """Replace the service account of a roleset. The keys and tokens of the old one stop working."""
         async with self.lock(f"roleset/{p.name}"):
             old = await self.need_roleset(p.name)
             warnings = await self._give_account(req, p.name, old, old)
@@ -93,8 +94,9 @@ class RolesetRoutes(Provisioning):
 
     @update("roleset/{name}/rotate-key", external=True)
     async def rotate_roleset_key(self, req: Request, p: Name) -> None:
-        """Replace the key that creates the access tokens of a roleset. The old one is deleted after some minutes, when
-        Google accepts the new one."""
+        """Rotate the key that generates a roleset's access tokens. The old key is deleted a few minutes later, once
+        Google accepts the new one.
+        """
         async with self.lock(f"roleset/{p.name}"):
             old = await self.need_roleset(p.name)
             if old.secret_type != TOKEN:
@@ -103,42 +105,42 @@ class RolesetRoutes(Provisioning):
         self.system.notify("gcp/roleset-rotate-key", req.path, lambda: {"name": p.name})
 
     async def need_roleset(self, name: str) -> Account:
-        """Raises InvalidRequest."""
-        found = await self.current(f"roleset/{name}")
-        if found is None:
+        """Load a roleset. Raises InvalidRequest if it does not exist."""
+        account = await self.current(f"roleset/{name}")
+        if account is None:
             raise InvalidRequest(f"roleset '{name}' not found")
-        return found
+        return account
 
-    async def _give_account(self, req: Request, name: str, old: Account | None, wanted: Account) -> list[str]:
-        """Create a service account with the roles of ``wanted``, and store both. Returns warnings."""
-        place, google, now = f"roleset/{name}", await self.current_google(), self.clock.time()
+    async def _give_account(self, req: Request, name: str, old: Account | None, desired: Account) -> list[str]:
+        """Create a service account for ``desired``, store the roleset, and clean up after ``old``. Returns warnings."""
+        storage_key, google, now = f"roleset/{name}", await self.current_google(), self.clock.time()
         config = await self.system.transact(self.configured)
         id = config.account_id(name, req.client.display_name if req.client else "", now)
-        account = replace(wanted, email=_email(id, wanted.project), granted=wanted.bindings, keys=(), renewed=now)
+        account = replace(desired, email=_email(id, desired.project), granted=desired.bindings, keys=(), renewed=now)
         marks = {"description": f"Created by Caveau at {rfc3339(int(now))} ({uuid.uuid4()})"}
         body = {"accountId": id, "serviceAccount": {"displayName": _display_name(name), **marks}}
-        async with self.system.intend("account", {"place": place, **unused(account, marks=marks)}) as intent:
+        async with self.system.intend("account", {"place": storage_key, **unused(account, marks=marks)}) as intent:
             path = f"/v1/projects/{quote(account.project, safe=':')}/serviceAccounts"
             await settled_if_refused(self.system, intent, google.ask("POST", "iam", path, body=body, repeatable=False))
-            made = await google.service_account(account.email, account.project, fresh=True)
-            account = replace(account, id=made.id)
+            service_account = await google.service_account(account.email, account.project, fresh=True)
+            account = replace(account, id=service_account.id)
             await self.grant(google, account.email, account.granted)
             if account.secret_type == TOKEN:
                 key = key_file(await create_key(google, account.path, fresh=True))
                 account = replace(account, keys=(key,))
 
             async def store(view: View) -> None:
-                self.store(view, place, account)
+                self.store(view, storage_key, account)
 
             if old is not None:
-                return await self.remove_unused(place, _with_account(old), store, intent)
+                return await self.remove_unused(storage_key, _with_account(old), store, intent)
             await self.system.transact(store, settles=intent)
             return []
 
 
 def _wanted(p: RolesetParams, old: Account | None) -> Account:
-    """Return the roleset as it is after a request. Raises InvalidRequest."""
-    wanted = old or Account(secret_type=p.secret_type, project=p.project)
+    """Validate a request, and return the roleset as it should be afterwards. Raises InvalidRequest if it is invalid."""
+    desired = old or Account(secret_type=p.secret_type, project=p.project)
     if old is None:
         if not _PROJECT.fullmatch(p.project):
             raise InvalidRequest("project argument is required for new role set: the id of a project, not its number")
@@ -152,22 +154,22 @@ def _wanted(p: RolesetParams, old: Account | None) -> Account:
         raise InvalidRequest(f"cannot change project for existing role set (old: {old.project}, new: {p.project[:64]})")
     elif "token_scopes" in p.given and not p.token_scopes:
         raise InvalidRequest("cannot provide empty token_scopes")
-    wanted = changed(wanted, p)
-    if not wanted.bindings:
+    desired = changed(desired, p)
+    if not desired.bindings:
         raise InvalidRequest("bindings are empty")
-    return wanted
+    return desired
 
 
 def _with_account(old: Account) -> dict[str, Any]:
-    """Describe for ``settle`` what a roleset has, with its service account."""
+    """Describe a roleset's roles, keys and service account in the form that ``settle`` takes."""
     return unused(old, marks={"uniqueId": old.id} if old.id else {})
 
 
 def _email(id: str, project: str) -> str:
-    """Return the address of a service account. Projects of some domains have its name in theirs."""
-    found = _PROJECT.fullmatch(project)
-    assert found is not None, "checked when the roleset was created"
-    domain, name = found.groups()
+    """Return a service account's email address. The ID of a domain-scoped project has the form ``domain:name``."""
+    match = _PROJECT.fullmatch(project)
+    assert match is not None, "checked when the roleset was created"
+    domain, name = match.groups()
     return f"{id}@{name}.{domain}.iam.gserviceaccount.com" if domain else f"{id}@{project}.iam.gserviceaccount.com"
 
 

@@ -1,4 +1,4 @@
-"""What clients get: access tokens (``token``) and service account keys (``key``)."""
+"""Issues access tokens (``token``) and service account keys (``key``)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .accounts import KEY, TOKEN, Account, Name
 from .bindings import checksum
 from .provisioning import NEW_SECONDS, Provisioning
 
-_CREATE = "gcp/key-create"  # the type of event
+_CREATE = "gcp/key-create"
 
 
 class KeyParams(Name):
@@ -47,17 +47,22 @@ class SecretRoutes(Provisioning):
     @read("roleset/{name}/key", writes=True, external=True)
     @update("roleset/{name}/key", external=True)
     async def roleset_key(self, req: Request, p: KeyParams) -> Response:
-        """Create a key with the roles of a roleset. It is deleted when its lease ends."""
+        """Create a service account key with the roles of a roleset. It is deleted when its lease expires or is
+        revoked.
+        """
         return await self._key(req, f"roleset/{p.name}", p)
 
     @read("static-account/{name}/key", writes=True, external=True)
     @update("static-account/{name}/key", external=True)
     async def static_account_key(self, req: Request, p: KeyParams) -> Response:
-        """Create a key of a static account. It is deleted when its lease ends."""
+        """Create a key for a static account. It is deleted when its lease expires or is revoked."""
         return await self._key(req, f"static-account/{p.name}", p)
 
-    async def _token(self, req: Request, place: str) -> dict[str, Any]:
-        account = _for(await self.account(req.storage, place), place, TOKEN)
+    async def _token(self, req: Request, storage_key: str) -> dict[str, Any]:
+        """Request an access token with the account's newest key, falling back to older keys until that has
+        propagated.
+        """
+        account = _for(await self.account(req.storage, storage_key), storage_key, TOKEN)
         google, now = await self.google(req.storage), self.clock.time()
         *new, oldest = map(parse_key, account.keys)
         for key in new:
@@ -69,17 +74,17 @@ class SecretRoutes(Provisioning):
         token = await google.token_of(oldest, account.token_scopes, fresh=now < account.renewed + NEW_SECONDS)
         return shown_token(*token, now)
 
-    async def _key(self, req: Request, place: str, p: KeyParams) -> Response:
+    async def _key(self, req: Request, storage_key: str, p: KeyParams) -> Response:
         with telling_failure(self.system, [_CREATE], req.path, {"name": p.name}):
-            response = await self._create_key(req, place, p)
+            response = await self._create_key(req, storage_key, p)
         req.notify(_CREATE, lambda: {"name": p.name})
         return response
 
-    async def _create_key(self, req: Request, place: str, p: KeyParams) -> Response:
-        account = _for(await self.current(place), place, KEY)
+    async def _create_key(self, req: Request, storage_key: str, p: KeyParams) -> Response:
+        account = _for(await self.current(storage_key), storage_key, KEY)
         google, config = await self.current_google(), await self.system.transact(self.configured)
         async with self.new_key(google, account.email, account.project, p.key_algorithm, p.key_type) as new:
-            internal = {"place": place, "email": account.email, "project": account.project, "key": new.id,
+            internal = {"place": storage_key, "email": account.email, "project": account.project, "key": new.id,
                         "bindings": checksum(account.text)}  # fmt: skip
             await req.intend(KEY, internal)
 
@@ -97,10 +102,10 @@ class SecretRoutes(Provisioning):
     @renew(KEY, external=True)
     async def renew_key(self, req: Request, lease: Lease, increment: int) -> Lease:
         """Renew the lease of a key, if its roleset or static account has not changed."""
-        place, email, id = (lease.internal[name] for name in ("place", "email", "key"))
-        account = await self.current(place)
+        storage_key, email, id = (lease.internal[name] for name in ("place", "email", "key"))
+        account = await self.current(storage_key)
         if account is None or account.email != email or checksum(account.text) != lease.internal["bindings"]:
-            raise InvalidRequest(f"{place} was changed or deleted since the key was created: request a new key")
+            raise InvalidRequest(f"{storage_key} was changed or deleted since the key was created: request a new key")
         google, config = await self.current_google(), await self.system.transact(self.configured)
         try:
             await google.ask("GET", "iam", f"{account.path}/keys/{id}")
@@ -110,20 +115,21 @@ class SecretRoutes(Provisioning):
 
     @revoke(KEY, external=True)
     async def delete_issued_key(self, req: Request, lease: Lease) -> None:
-        """Delete a key."""
+        """Delete the service account key of a revoked lease."""
         email, project, id = (lease.internal[name] for name in ("email", "project", "key"))
         await delete_key(await self.current_google(), account_path(email, project), id)
         req.storage.delete(f"keys/{email}/{id}")
 
 
-def _for(account: Account | None, place: str, wanted: str) -> Account:
-    """Raises InvalidRequest."""
+def _for(account: Account | None, storage_key: str, secret_type: str) -> Account:
+    """Return the account. Raises InvalidRequest if it does not exist or has another secret type."""
     if account is None:
-        raise InvalidRequest(f"{place} does not exist")
-    if account.secret_type != wanted:
-        raise InvalidRequest(f"{place} has the secret_type {account.secret_type}, not {wanted}")
+        raise InvalidRequest(f"{storage_key} does not exist")
+    if account.secret_type != secret_type:
+        raise InvalidRequest(f"{storage_key} has the secret_type {account.secret_type}, not {secret_type}")
     return account
 
 
 def shown_token(token: str, lifetime: int, now: float) -> dict[str, Any]:
+    """Build the response data for an access token that is valid for ``lifetime`` seconds."""
     return {"token": token, "token_ttl": lifetime, "expires_at_seconds": int(now) + lifetime}

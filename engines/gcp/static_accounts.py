@@ -30,7 +30,7 @@ class StaticAccountRoutes(Provisioning):
 
     @read("static-account/{name}")
     async def read_static_account(self, req: Request, p: Name) -> dict[str, Any]:
-        """Show a static account. Only roles that are managed here are shown."""
+        """Read a static account. Only the roles that this engine manages are returned."""
         account = await self.account(req.storage, f"static-account/{p.name}")
         if account is None:
             raise NotFound
@@ -47,90 +47,91 @@ class StaticAccountRoutes(Provisioning):
 
     @update("static-account/{name}", exists="static_account_exists", external=True)
     async def write_static_account(self, req: Request, p: StaticAccountParams) -> Response | None:
-        """Create or change a static account. The service account must exist."""
-        place = f"static-account/{p.name}"
-        async with self.lock(place):
-            google, old = await self.current_google(), await self.current(place)
-            wanted = await _wanted(google, p, old)
-            warnings = warnings_about(wanted, p)
+        """Create or update a static account. The service account must exist."""
+        storage_key = f"static-account/{p.name}"
+        async with self.lock(storage_key):
+            google, old = await self.current_google(), await self.current(storage_key)
+            desired = await _wanted(google, p, old)
+            warnings = warnings_about(desired, p)
             if old is None:
-                await self._create(google, place, wanted)
-            elif wanted.bindings == old.bindings:
-                await self.store_scopes(place, wanted)
+                await self._create(google, storage_key, desired)
+            elif desired.bindings == old.bindings:
+                await self.store_scopes(storage_key, desired)
             else:
-                warnings += await self._change_roles(google, place, old, wanted)
+                warnings += await self._change_roles(google, storage_key, old, desired)
         self.system.notify(f"gcp/static-account-{req.op}", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
     @delete("static-account/{name}", external=True, loses="details")
     async def delete_static_account(self, req: Request, p: Name) -> Response | None:
-        """Delete a static account. The service account remains, without the roles that it has got here."""
-        place = f"static-account/{p.name}"
+        """Delete a static account. The service account is kept, but loses the roles that this engine granted."""
+        storage_key = f"static-account/{p.name}"
 
         async def forget(view: View) -> None:
-            view.delete(place)
+            view.delete(storage_key)
 
-        async with self.lock(place):
-            old = await self.current(place)
+        async with self.lock(storage_key):
+            old = await self.current(storage_key)
             if old is None:
                 return None
-            warnings = await self.remove_unused(place, unused(old), forget)
+            warnings = await self.remove_unused(storage_key, unused(old), forget)
         self.system.notify("gcp/static-account-delete", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
     @update("static-account/{name}/rotate-key", external=True)
     async def rotate_static_account_key(self, req: Request, p: Name) -> None:
-        """Replace the key that creates the access tokens of a static account. The old one is deleted after some
-        minutes, when Google accepts the new one."""
-        place = f"static-account/{p.name}"
-        async with self.lock(place):
-            old = await self.current(place)
+        """Rotate the key that generates a static account's access tokens. The old key is deleted a few minutes later,
+        once Google accepts the new one.
+        """
+        storage_key = f"static-account/{p.name}"
+        async with self.lock(storage_key):
+            old = await self.current(storage_key)
             if old is None:
                 raise InvalidRequest(f"static account '{p.name}' not found")
             if old.secret_type != TOKEN:
                 raise InvalidRequest("cannot rotate key for non-access-token static account")
-            await self.with_new_key(await self.current_google(), place, old)
+            await self.with_new_key(await self.current_google(), storage_key, old)
         self.system.notify("gcp/static-account-rotate-key", req.path, lambda: {"name": p.name})
 
-    async def _create(self, google: Google, place: str, wanted: Account) -> None:
-        account = replace(wanted, granted=await _missing(google, wanted.email, wanted.bindings))
-        async with self.system.intend("account", {"place": place, **unused(account)}) as intent:
+    async def _create(self, google: Google, storage_key: str, desired: Account) -> None:
+        account = replace(desired, granted=await _missing(google, desired.email, desired.bindings))
+        async with self.system.intend("account", {"place": storage_key, **unused(account)}) as intent:
             await self.grant(google, account.email, account.granted)
             if account.secret_type == TOKEN:
-                await self.with_new_key(google, place, account)
+                await self.with_new_key(google, storage_key, account)
 
             async def store(view: View) -> None:
                 if account.secret_type != TOKEN:
-                    self.store(view, place, account)
+                    self.store(view, storage_key, account)
 
             await self.system.transact(store, settles=intent)
 
-    async def _change_roles(self, google: Google, place: str, old: Account, wanted: Account) -> list[str]:
+    async def _change_roles(self, google: Google, storage_key: str, old: Account, desired: Account) -> list[str]:
         """Add the roles of new bindings, and remove those that only the old ones have. Returns warnings."""
         kept = {
-            name: both
+            name: common
             for name, roles in old.granted.items()
-            if (both := [role for role in roles if role in wanted.bindings.get(name, ())])
+            if (common := [role for role in roles if role in desired.bindings.get(name, ())])
         }
         new = {
-            name: left
-            for name, roles in wanted.bindings.items()
-            if (left := [role for role in roles if role not in kept.get(name, ())])
+            name: remaining
+            for name, roles in desired.bindings.items()
+            if (remaining := [role for role in roles if role not in kept.get(name, ())])
         }
         added = await _missing(google, old.email, new)
         granted = {name: [*kept.get(name, ()), *added.get(name, ())] for name in {**kept, **added}}
 
         async def store(view: View) -> None:
-            current = await self.account(view, place) or wanted
-            self.store(view, place, replace(wanted, granted=granted, keys=current.keys))
+            current = await self.account(view, storage_key) or desired
+            self.store(view, storage_key, replace(desired, granted=granted, keys=current.keys))
 
-        async with self.system.intend("account", {"place": place, **unused(old, added)}) as intent:
+        async with self.system.intend("account", {"place": storage_key, **unused(old, added)}) as intent:
             await self.grant(google, old.email, added)
-            return await self.remove_unused(place, unused(old), store, intent)
+            return await self.remove_unused(storage_key, unused(old), store, intent)
 
 
 async def _wanted(google: Google, p: StaticAccountParams, old: Account | None) -> Account:
-    """Return the static account as it is after a request. Raises InvalidRequest."""
+    """Validate a request, and return the account as it should be afterwards. Raises InvalidRequest if it is invalid."""
     if old is not None:
         if "secret_type" in p.given and p.secret_type != old.secret_type:
             raise InvalidRequest(f'cannot update secret_type - currently "{old.secret_type}"')
@@ -139,12 +140,12 @@ async def _wanted(google: Google, p: StaticAccountParams, old: Account | None) -
         return changed(old, p)
     if p.secret_type == TOKEN and not p.token_scopes:
         raise InvalidRequest("non-empty token_scopes must be provided for generating access token secrets")
-    found = await existing(google, p.service_account_email)
-    return changed(Account(found.id, found.email, found.project, p.secret_type), p)
+    service_account = await existing(google, p.service_account_email)
+    return changed(Account(service_account.id, service_account.email, service_account.project, p.secret_type), p)
 
 
 async def existing(google: Google, email: str) -> ServiceAccount:
-    """Return a service account, which may have been created a moment ago. Raises InvalidRequest."""
+    """Look up a service account, which may have just been created. Raises InvalidRequest if it cannot be read."""
     if not email:
         raise InvalidRequest("email is required: set service_account_email")
     try:
@@ -159,10 +160,10 @@ async def existing(google: Google, email: str) -> ServiceAccount:
 
 
 async def _missing(google: Google, email: str, roles: policies.Roles) -> Mapping[str, list[str]]:
-    """Return the roles that an account does not have yet. Those that it has belong to somebody else."""
-    found = {}
-    for name, wanted in roles.items():
-        held = await policies.held(google, resources.parse(name), email)
-        if left := [role for role in wanted if role not in held]:
-            found[name] = left
-    return found
+    """Return the roles that an account does not have yet. Roles that it already has are not managed by this engine."""
+    missing = {}
+    for name, requested in roles.items():
+        present = await policies.held(google, resources.parse(name), email)
+        if absent := [role for role in requested if role not in present]:
+            missing[name] = absent
+    return missing

@@ -1,7 +1,7 @@
-"""The kubernetes secrets engine: tokens of service accounts, which can be created together with their rights.
+"""The Kubernetes secrets engine: service account tokens, optionally with generated accounts and RBAC objects.
 
-``config`` stores how to reach the API server, and ``roles`` which tokens may be created. ``credentials`` creates them,
-and removes everything at the end of their lease. ``manifests`` has the objects that are sent to the API server.
+``config`` stores the connection to the API server, and ``roles`` defines which tokens may be created. ``credentials``
+creates them, and deletes the generated objects when the lease is revoked. ``manifests`` builds those objects.
 """
 
 from .kubernetes import Kubernetes

@@ -44,12 +44,15 @@ class Config(Cluster):
     ] = field(default="", repr=False)
 
     def check(self) -> None:
-        """Raise InvalidRequest if the address is none."""
+        """Raise InvalidRequest if the address is not a valid URL."""
         if self.kubernetes_host:
             check_url("kubernetes_host", self.url)
 
     def located(self) -> Config:
-        """Return the configuration with the address of the API server. Raises InvalidRequest."""
+        """Return the configuration with the API server's address, taken from the pod's environment if it is not set.
+
+        Raises InvalidRequest if there is no address.
+        """
         if self.kubernetes_host:
             return self
         try:
@@ -60,17 +63,17 @@ class Config(Cluster):
             ) from None
 
     def warnings(self) -> list[str]:
-        found = []
+        warnings = []
         try:
             url = self.located().url
         except InvalidRequest as error:
             url = ""
-            found.append(str(error))
+            warnings.append(str(error))
         if url.startswith("http://"):
-            found.append("kubernetes_host has no TLS: others on the network can read the token")
+            warnings.append("kubernetes_host has no TLS: others on the network can read the token")
         if self.kubernetes_ca_cert and not certificates_in(self.kubernetes_ca_cert):
-            found.append("kubernetes_ca_cert contains no certificate in PEM")
-        return found
+            warnings.append("kubernetes_ca_cert contains no certificate in PEM")
+        return warnings
 
 
 class ConfigParams(Params, fields_of=Config):
@@ -109,7 +112,7 @@ class Configured(ShownConfig[Config]):
         """
         config = (await self.system.transact(self.config) or Config()).located()
         allowed = self.context.server_credentials
-        if not config.service_account_jwt:  # others in this namespace could give themselves all rights of the pod
+        if not config.service_account_jwt:  # others in this namespace could gain the pod's permissions
             check_recipients("Kubernetes", allowed=allowed)
         if self._server is None or self._server[0] != config:
             server = ApiServer(config, config.service_account_jwt, self.clock, server_credentials=allowed)
@@ -123,7 +126,7 @@ class Configured(ShownConfig[Config]):
 
     @update("config", exists="config_exists")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the connection to the API server. Settings that are missing stay as they are."""
+        """Configure the connection to the API server. Settings that are omitted keep their values."""
         old = await self.config(req.storage)
         config = (old or Config()).changed(p)
         if "kubernetes_host" not in p.given:  # as in Vault, it can be empty until it is needed
@@ -143,15 +146,15 @@ class Configured(ShownConfig[Config]):
 
     @read("check", external=True)
     async def check(self, req: Request, p: CheckParams) -> dict[str, Any]:
-        """Ask the API server which permissions this engine has."""
+        """Check which of the permissions that this engine needs are granted by the API server."""
         if await self.config(req.storage) is None:
             api_address()  # raises an error if this server is not in a pod
         server = await self.api_server()
-        allowed = await asyncio.gather(*(_may(server, p.kubernetes_namespace, *each) for each in _NEEDED))
-        found: dict[str, list[str]] = {"allowed": [], "missing": []}
-        for (verb, _, resource), may in zip(_NEEDED, allowed, strict=True):
-            found["allowed" if may else "missing"].append(f"{verb} {resource}")
-        return {"kubernetes_host": server.cluster.url, **found}
+        allowed = await asyncio.gather(*(_may(server, p.kubernetes_namespace, *permission) for permission in _NEEDED))
+        report: dict[str, list[str]] = {"allowed": [], "missing": []}
+        for (verb, _, resource), is_allowed in zip(_NEEDED, allowed, strict=True):
+            report["allowed" if is_allowed else "missing"].append(f"{verb} {resource}")
+        return {"kubernetes_host": server.cluster.url, **report}
 
 
 async def _may(server: ApiServer, namespace: str, verb: str, group: str, resource: str) -> bool:
@@ -162,5 +165,5 @@ async def _may(server: ApiServer, namespace: str, verb: str, group: str, resourc
         "apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": attributes},
     }  # fmt: skip
-    answer = await server.ask("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
-    return (answer.get("status") or {}).get("allowed") is True
+    response = await server.ask("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
+    return (response.get("status") or {}).get("allowed") is True

@@ -19,7 +19,7 @@ from .config import Configured
 from .manifests import Manifest
 from .roles import SHORTEST_SECONDS, KubernetesRoles, Role, RoleName, object_name
 
-_CREATE = "kubernetes/creds-create"  # the type of event
+_CREATE = "kubernetes/creds-create"
 
 
 class CredentialParams(RoleName):
@@ -42,7 +42,9 @@ class CredentialRoutes(Configured, KubernetesRoles):
 
     @update("creds/{name}", external=True)
     async def create_token(self, req: Request, p: CredentialParams) -> Response:
-        """Create a token for a service account, which may be new. What was created is removed when the lease ends."""
+        """Create a service account token. Any objects generated for it are deleted when the lease expires or is
+        revoked.
+        """
         with telling_failure(self.system, [_CREATE], req.path, {"name": p.name}):
             response = await self._create_token(req, p)
         req.notify(_CREATE, lambda: {"name": p.name})
@@ -75,100 +77,103 @@ class CredentialRoutes(Configured, KubernetesRoles):
             warnings=warnings,
         )  # fmt: skip
 
-    def _lifetime(self, role: Role, wanted: int) -> tuple[int, list[str]]:
-        """Return the lifetime of a new token in seconds, and warnings if it is shorter than ``wanted``. Raises
-        InvalidRequest if Kubernetes cannot keep to a limit."""
-        ttl, warnings = wanted or role.token_default_ttl or self.system.default_ttl(), []
-        for limit, most in (
+    def _lifetime(self, role: Role, requested: int) -> tuple[int, list[str]]:
+        """Return the TTL of a new token in seconds, and warnings if it was capped.
+
+        Raises InvalidRequest if a maximum TTL is below the minimum of Kubernetes and cannot be enforced.
+        """
+        ttl, warnings = requested or role.token_default_ttl or self.system.default_ttl(), []
+        for limit, max_ttl in (
             ("the role's token_max_ttl of", role.token_max_ttl), ("Vault's max lease ttl", self.system.max_ttl())
         ):  # fmt: skip
-            if 0 < most < ttl:
-                text = f"ttl of {format_duration(ttl)} is greater than {limit} {format_duration(most)}"
+            if 0 < max_ttl < ttl:
+                text = f"ttl of {format_duration(ttl)} is greater than {limit} {format_duration(max_ttl)}"
                 warnings.append(f"{text}; capping accordingly")
-                ttl = most
-            if 0 < most < SHORTEST_SECONDS and role.service_account_name:  # nobody can end the token of this account
+                ttl = max_ttl
+            if 0 < max_ttl < SHORTEST_SECONDS and role.service_account_name:  # its token cannot be revoked
                 raise InvalidRequest(
                     f"Kubernetes creates no tokens for less than 10 minutes, which is more than {limit}"
-                    f" {format_duration(most)}"
+                    f" {format_duration(max_ttl)}"
                 )
         return ttl, warnings
 
     async def _create_account(
         self, req: Request, server: ApiServer, role: Role, namespace: str, name: str, cluster_wide: bool
     ) -> list[str]:
-        """Create a service account and its rights. Return the paths of all new objects. Raises InvalidRequest."""
+        """Create a service account and its RBAC objects, and return their paths. Raises InvalidRequest on failure."""
         try:
             generated = partial(manifests.generated, role, namespace, name, cluster_wide=cluster_wide)
             (first_list, first), *others = await run_in_thread(generated)
         except ValueError as error:
             raise InvalidRequest(f"generated_role_rules: {error}") from None
-        # If this request fails, Kubernetes deletes everything together with the first object. That must be a new one,
-        # although a template may give the same name again.
+        # If this request fails, the first object is deleted, and Kubernetes deletes the others with it. A template may
+        # repeat a name, so the dry run ensures that the intent never refers to an object that already existed.
         async with self._locks(name):
             await _create(server, (f"{first_list}?dryRun=All", first))
             await req.intend("creds", {"objects": [path_of(first_list, name)]})
             owner = await _create(server, (first_list, first))
-        for place, manifest in others:
-            await _create(server, (place, manifests.owned(manifest, owner)))
-        return [path_of(place, name) for place, _ in ((first_list, first), *others)]
+        for collection, manifest in others:
+            await _create(server, (collection, manifests.owned(manifest, owner)))
+        return [path_of(collection, name) for collection, _ in ((first_list, first), *others)]
 
     @revoke("creds", external=True)
     async def remove(self, req: Request, lease: Lease) -> None:
-        """Delete the objects of a lease, or the one of a failed request that owns the others."""
+        """Delete the objects of a lease or, after a failed request, the object that owns the others."""
         if lease.internal["objects"]:
             server = await self.api_server()
             for path in lease.internal["objects"]:
                 try:
                     await server.ask("DELETE", path)
                 except ApiError as error:
-                    if error.answered != 404:  # it is gone
+                    if error.answered != 404:  # 404: already deleted
                         raise
 
 
-async def _namespace(server: ApiServer, role: Role, wanted: str) -> str:
+async def _namespace(server: ApiServer, role: Role, requested: str) -> str:
     """Return the Kubernetes namespace for a new token. Raises InvalidRequest if the role does not allow it."""
-    allowed, text = role.allowed_kubernetes_namespaces, role.allowed_kubernetes_namespace_selector
-    if not wanted:
-        if text or len(allowed) != 1 or "*" in allowed:
+    allowed, selector_text = role.allowed_kubernetes_namespaces, role.allowed_kubernetes_namespace_selector
+    if not requested:
+        if selector_text or len(allowed) != 1 or "*" in allowed:
             raise InvalidRequest("'kubernetes_namespace' is required unless the role has a single namespace specified")
         return allowed[0]
-    if "*" in allowed or wanted in allowed:
-        return wanted
-    if text:
-        selector = await run_in_thread(parse_selector, text)
+    if "*" in allowed or requested in allowed:
+        return requested
+    if selector_text:
+        selector = await run_in_thread(parse_selector, selector_text)
         try:
-            found = await server.ask("GET", path_of("/api/v1/namespaces", wanted))
+            namespace = await server.ask("GET", path_of("/api/v1/namespaces", requested))
         except ApiError as error:
             raise error.during("error verifying namespace") from None
-        if selects(selector, found["metadata"].get("labels") or {}):
-            return wanted
+        if selects(selector, namespace["metadata"].get("labels") or {}):
+            return requested
     raise InvalidRequest(
-        f"kubernetes_namespace '{wanted[:64]}' is not present in role's allowed_kubernetes_namespaces or does not match"
+        f"kubernetes_namespace '{requested[:64]}' is not present in role's allowed_kubernetes_namespaces or does not "
+        "match"
         " role's label selector allowed_kubernetes_namespace_selector"
     )
 
 
 async def _create(server: ApiServer, manifest: Manifest) -> dict[str, Any]:
     """Create an object, and return it. Raises InvalidRequest."""
-    place, described = manifest
+    collection, body = manifest
     try:
-        return await server.ask("POST", place, described)
+        return await server.ask("POST", collection, body)
     except ApiError as error:
-        kind, name = described["kind"], described["metadata"]["name"]
+        kind, name = body["kind"], body["metadata"]["name"]
         problem = str(error)
         if error.answered == 409:
             problem += "; add {{random 20}} to the name_template of the role"
-        elif error.answered == 404 and "roleRef" in described:
-            problem += f"; is there a {described['roleRef']['kind']} {described['roleRef']['name']!r}?"
+        elif error.answered == 404 and "roleRef" in body:
+            problem += f"; is there a {body['roleRef']['kind']} {body['roleRef']['name']!r}?"
         raise ApiError(f"failed to create {kind} '{name}': {problem}", error.answered) from None
 
 
 async def _new_token(server: ApiServer, namespace: str, account: str, ttl: int, audiences: Any) -> tuple[str, int]:
-    """Create a token. Return it with its lifetime in seconds. Raises InvalidRequest."""
+    """Create a token, and return it with its TTL in seconds. Raises InvalidRequest on failure."""
     spec = {"expirationSeconds": max(ttl, SHORTEST_SECONDS), "audiences": list(audiences or ())}
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
     try:
-        answer = await server.ask("POST", path_of(manifests.accounts(namespace), account, "token"), body)
+        response = await server.ask("POST", path_of(manifests.accounts(namespace), account, "token"), body)
     except ApiError as error:
         raise error.during(f"failed to create a service account token for {namespace}/{account}") from None
-    return answer["status"]["token"], int(answer["spec"]["expirationSeconds"])
+    return response["status"]["token"], int(response["spec"]["expirationSeconds"])

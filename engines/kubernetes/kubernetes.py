@@ -9,9 +9,9 @@ from .credentials import CredentialRoutes
 
 
 class Kubernetes(CredentialRoutes):
-    """Create tokens for service accounts of Kubernetes, and the accounts with their rights if necessary.
+    """Generate Kubernetes service account tokens, and optionally the service accounts, roles and role bindings.
 
-    What was created is removed when its lease ends.
+    Generated objects are deleted when their lease expires or is revoked.
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:

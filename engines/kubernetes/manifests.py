@@ -1,4 +1,4 @@
-"""Objects as they are sent to the API server, each with the path of its list."""
+"""Builds the manifests that are sent to the API server, each with the path of its collection."""
 
 from __future__ import annotations
 
@@ -14,25 +14,28 @@ _RBAC = f"{_RBAC_GROUP}/v1"
 _LABELS = {"app.kubernetes.io/managed-by": "Caveau"}
 
 Manifest = tuple[str, dict[str, Any]]
-"""The path of the list that an object belongs to, and the object."""
+"""The path of an object's collection, and the object."""
 
 
 def generated(role: Role, namespace: str, name: str, *, cluster_wide: bool) -> list[Manifest]:
-    """Return the new objects of a role, all with the same ``name``. The first one owns the others: Kubernetes deletes
-    them with it. ``cluster_wide``: whether the rights apply in all namespaces."""
+    """Build the objects to create for a role, all named ``name``.
+
+    The first one owns the others, so Kubernetes deletes them with it. With ``cluster_wide``, the binding applies in all
+    namespaces.
+    """
     metadata = {"name": name, "labels": {**(role.extra_labels or {}), **_LABELS}}
     if role.extra_annotations:
         metadata["annotations"] = role.extra_annotations
-    found = []
+    manifests = []
     if role.generated_role_rules:
         kind = role.kubernetes_role_type
-        found.append(_rbac(kind, namespace, metadata, rules=rules(role.generated_role_rules)))
+        manifests.append(_rbac(kind, namespace, metadata, rules=rules(role.generated_role_rules)))
     reference = {"apiGroup": _RBAC_GROUP, "kind": role.bound_kind, "name": role.kubernetes_role_name or name}
     subject = {"kind": "ServiceAccount", "name": name, "namespace": namespace}
     kind = "ClusterRoleBinding" if cluster_wide else "RoleBinding"
-    found.append(_rbac(kind, namespace, metadata, roleRef=reference, subjects=[subject]))
+    manifests.append(_rbac(kind, namespace, metadata, roleRef=reference, subjects=[subject]))
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
-    return [*found, (accounts(namespace), account)]
+    return [*manifests, (accounts(namespace), account)]
 
 
 def _rbac(kind: str, namespace: str, metadata: Mapping[str, Any], **contents: Any) -> Manifest:
@@ -40,7 +43,7 @@ def _rbac(kind: str, namespace: str, metadata: Mapping[str, Any], **contents: An
 
 
 def rbac_list(kind: str, namespace: str) -> str:
-    """Return the path of a list: that of the cluster for kinds such as ``ClusterRole``."""
+    """Return the collection path of an RBAC kind. It is cluster-scoped for kinds such as ``ClusterRole``."""
     names = (f"{kind.lower()}s",) if kind.startswith("Cluster") else ("namespaces", namespace, f"{kind.lower()}s")
     return path_of(f"/apis/{_RBAC}", *names)
 
@@ -51,7 +54,7 @@ def accounts(namespace: str) -> str:
 
 
 def owned(manifest: dict[str, Any], owner: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an object that Kubernetes deletes together with ``owner``, which it has created."""
+    """Return the manifest with an owner reference, so that Kubernetes deletes the object together with ``owner``."""
     reference = {name: owner[name] for name in ("apiVersion", "kind")}
     reference |= {name: owner["metadata"][name] for name in ("name", "uid")}
     return {**manifest, "metadata": {**manifest["metadata"], "ownerReferences": [reference]}}

@@ -13,22 +13,25 @@ _MOST_WARNINGS = 10
 
 @lru_cache(100)
 def rules(text: str) -> list[dict[str, list[str]]]:
-    """Parse the ``rules`` of a Role, in JSON or YAML. Do this in a thread when they are new. Raises ValueError."""
-    found = loads(text)
-    if not isinstance(found, dict):
+    """Parse the ``rules`` of a Role from JSON or YAML. Raises ValueError if they are invalid.
+
+    Results are cached. Call this in a thread for text that may be new.
+    """
+    document = loads(text)
+    if not isinstance(document, dict):
         raise ValueError('write an object with a list of rules, such as {"rules": [...]}')
-    each_rule = found.get("rules") or []
-    if not isinstance(each_rule, list):
+    raw_rules = document.get("rules") or []
+    if not isinstance(raw_rules, list):
         raise ValueError("rules is not a list")
-    return [_rule(each) for each in each_rule]
+    return [_rule(raw_rule) for raw_rule in raw_rules]
 
 
-def _rule(given: object) -> dict[str, list[str]]:
-    """Return a rule without fields that Kubernetes does not know."""
-    if not isinstance(given, dict):
+def _rule(raw_rule: object) -> dict[str, list[str]]:
+    """Validate a rule, and drop the fields that Kubernetes does not know."""
+    if not isinstance(raw_rule, dict):
         raise ValueError("a rule has verbs, apiGroups and resources")
     rule = {}
-    for key, values in given.items():
+    for key, values in raw_rule.items():
         name = _FIELDS.get(str(key).lower())
         if name is not None and values is not None:
             if not isinstance(values, list) or not all(isinstance(value, str) for value in values):
@@ -38,12 +41,12 @@ def _rule(given: object) -> dict[str, list[str]]:
 
 
 def warnings(rules: Sequence[Mapping[str, list[str]]]) -> list[str]:
-    """Return what Kubernetes will complain about when it gets the rules."""
+    """Return warnings about rules that are empty or that Kubernetes will reject."""
     if not rules:
         return ["generated_role_rules has no rules, so new service accounts will have no rights"]
-    found = []
+    messages = []
     for number, rule in enumerate(rules, 1):
         needed = ("verbs",) if rule.get("nonResourceURLs") else ("verbs", "apiGroups", "resources")
         if missing := [name for name in needed if not rule.get(name)]:
-            found.append(f"rule {number} of generated_role_rules has no {', '.join(missing)}: Kubernetes refuses it")
-    return found[:_MOST_WARNINGS]
+            messages.append(f"rule {number} of generated_role_rules has no {', '.join(missing)}: Kubernetes refuses it")
+    return messages[:_MOST_WARNINGS]

@@ -25,7 +25,7 @@ NAME_TEMPLATE = (
     '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) unix_time (random 24)'
     " | truncate 62 | lowercase}}"
 )
-SHORTEST_SECONDS = 600  # the API server refuses tokens with a shorter lifetime
+SHORTEST_SECONDS = 600  # the API server rejects shorter token lifetimes
 _KINDS = {"": "Role", "role": "Role", "clusterrole": "ClusterRole"}
 _SOURCES = ("service_account_name", "kubernetes_role_name", "generated_role_rules")
 
@@ -90,8 +90,8 @@ class Role(Settings):
                 "one (and only one) of service_account_name, kubernetes_role_name or generated_role_rules must be set"
             )
         if 0 < self.token_max_ttl < self.token_default_ttl:
-            default, most = map(format_duration, (self.token_default_ttl, self.token_max_ttl))
-            raise InvalidRequest(f"token_default_ttl {default} cannot be greater than token_max_ttl {most}")
+            default, maximum = map(format_duration, (self.token_default_ttl, self.token_max_ttl))
+            raise InvalidRequest(f"token_default_ttl {default} cannot be greater than token_max_ttl {maximum}")
         for name in ("kubernetes_role_type", "kubernetes_role_ref_type"):
             if getattr(self, name) not in ("", *_KINDS.values()):
                 raise InvalidRequest(f"{name} must be either 'Role' or 'ClusterRole'")
@@ -102,15 +102,15 @@ class Role(Settings):
 
     @property
     def bound_kind(self) -> str:
-        """The kind of the role that bindings name."""
+        """The kind of role that the generated bindings refer to."""
         return self.kubernetes_role_ref_type or self.kubernetes_role_type
 
     def wire(self) -> dict[str, Any]:
-        shown = Settings.wire(self)
+        data = Settings.wire(self)
         for name in ("kubernetes_role_ref_type", "metadata"):  # only new versions of Vault have them
-            if not shown[name]:
-                del shown[name]
-        return shown
+            if not data[name]:
+                del data[name]
+        return data
 
 
 class RoleParams(RoleName, fields_of=Role):
@@ -128,13 +128,13 @@ class KubernetesRoles(stored_roles.StoredRoles[Role]):
 
     @read("roles/{name}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
-        """Show a role."""
+        """Read a role."""
         role = existing(await self.role(req.storage, p.name))
         return {"name": p.name, **role.wire()}
 
     @update("roles/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
-        """Create or change a role. Settings that are missing stay as they are."""
+        """Create or update a role. Settings that are omitted keep their values."""
         role = (await self.role(req.storage, p.name) or Role()).changed(p)
         warnings = await check_texts(role, self.clock.time())
         self.store_role(req, p.name, role)
@@ -142,14 +142,17 @@ class KubernetesRoles(stored_roles.StoredRoles[Role]):
 
     @delete("roles/{name}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:
-        """Delete a role. Its tokens remain valid until their leases end."""
+        """Delete a role. Its tokens remain valid until their leases expire."""
         if await self.role_exists(req, p):
             req.storage.delete(f"role/{p.name}")
             req.notify("kubernetes/role-delete", lambda: {"name": p.name})
 
 
 async def check_texts(role: Role, now: float) -> list[str]:
-    """Check the texts of a role that have a syntax. Return warnings about them. Raises InvalidRequest."""
+    """Validate a role's label selector, RBAC rules and name template, and return warnings about the role.
+
+    Raises InvalidRequest if one of them cannot be parsed.
+    """
     warnings = []
     if role.allowed_kubernetes_namespace_selector:
         try:
@@ -182,7 +185,7 @@ async def check_texts(role: Role, now: float) -> list[str]:
 
 
 def object_name(role: Role, role_name: str, display_name: str, now: float) -> str:
-    """Return the name of new objects. Raises InvalidRequest if the template is wrong."""
+    """Generate the name of new Kubernetes objects. Raises InvalidRequest if the template is invalid."""
     fields = {"DisplayName": display_name, "RoleName": role_name}
     return valid_name(render(role.name_template or NAME_TEMPLATE, fields, now))
 

@@ -1,7 +1,7 @@
-"""Programs in the Common Expression Language (CEL), with which operators decide about requests, as in OpenBao, and
-roles that store them: an ``expression``, and optionally ``variables``, objects with ``name`` and ``expression``.
+"""Common Expression Language (CEL) programs, with which operators decide on requests, as in OpenBao.
 
-Needs the extra ``cel``. Programs run in a separate process: they may be slow, and the library for them is large.
+A role stores a program as an ``expression`` and optional ``variables``, each with a ``name`` and an ``expression``.
+This needs the ``cel`` extra. Programs run in a separate process, because they may be slow and the library is large.
 """
 
 from __future__ import annotations
@@ -37,9 +37,12 @@ _LONGEST = 64 << 10
 
 @dataclass(frozen=True, slots=True)
 class Schema:
-    """The types that programs can use. ``messages``: the type of each field, by message and field: ``string``,
-    ``bytes``, ``int``, ``uint``, ``bool``, ``time``, ``map`` (from texts to texts) or the name of a message or enum,
-    with ``*`` for lists. ``names``: the inputs."""
+    """The types and inputs that programs can use.
+
+    ``messages`` maps each message to the types of its fields: ``string``, ``bytes``, ``int``, ``uint``, ``bool``,
+    ``time``, ``map`` (of strings) or the name of a message or enum, followed by ``*`` for a list. ``names`` lists the
+    inputs.
+    """
 
     package: str
     messages: Mapping[str, Mapping[str, str]]
@@ -56,7 +59,7 @@ class Message:
 
 
 class Evaluator:
-    """Runs programs, one at a time. They are given as ``stored_program`` returns them."""
+    """Runs CEL programs in a worker process, one at a time. They must have the form that ``stored_program`` returns."""
 
     def __init__(self, schema: Schema) -> None:
         self._schema = {"schema": {name: getattr(schema, name) for name in ("package", "messages", "enums")},
@@ -72,20 +75,26 @@ class Evaluator:
     async def evaluate(
         self, program: Mapping[str, Any], now: float, inputs: Mapping[str, Any]
     ) -> Message | str | bool | None:
-        """Return the result of ``program``; None if it has another type. Raises InvalidRequest."""
-        found = await self._run(program, {"now": now, "inputs": inputs})
-        return Message(found["message"], found["value"]) if "message" in found else found["value"]
+        """Evaluate ``program``, and return its result, or None if that has an unsupported type.
+
+        Raises InvalidRequest if the program fails.
+        """
+        result = await self._run(program, {"now": now, "inputs": inputs})
+        return Message(result["message"], result["value"]) if "message" in result else result["value"]
 
     def close(self) -> None:
-        """End the process. It starts again when it is needed. This may block for a second."""
+        """Stop the worker process, which restarts on demand. This may block for a second."""
         with self._turn:
             if self._process is not None:
                 self._process.communicate()
                 self._process = None
 
-    async def _run(self, program: Mapping[str, Any], more: Mapping[str, Any]) -> dict[str, Any]:
-        variables = [(each["name"], each["expression"]) for each in program.get("variables", ())]
-        task = {**self._schema, "expression": program["expression"], "variables": variables, **more}
+    async def _run(self, program: Mapping[str, Any], extra_fields: Mapping[str, Any]) -> dict[str, Any]:
+        """Send a program to the worker with ``extra_fields``, and return the result. Raises InvalidRequest on
+        failure.
+        """
+        variables = [(variable["name"], variable["expression"]) for variable in program.get("variables", ())]
+        task = {**self._schema, "expression": program["expression"], "variables": variables, **extra_fields}
         try:
             raw = msgpack.packb(task)
         except (OverflowError, ValueError):
@@ -102,10 +111,13 @@ class Evaluator:
 
     def _in_turn(self, raw: bytes) -> dict[str, Any] | None:
         with self._turn:
-            return self._ask(raw) or self._ask(raw)  # it may have ended because nothing was to do
+            return self._ask(raw) or self._ask(raw)  # an idle worker may have exited
 
     def _ask(self, raw: bytes) -> dict[str, Any] | None:
-        """Return the result of a task, or None if the process has ended before it."""
+        """Send a task to the worker and return its result, or None if the worker had exited.
+
+        Raises InvalidRequest if the task exceeded its CPU or memory limit.
+        """
         process = self._process or self._start()
         assert process.stdin is not None
         assert process.stdout is not None
@@ -137,21 +149,23 @@ class Evaluator:
 
 
 CEL_ROLES = "cel-role/"
-"""The folder of the storage with the roles."""
+"""The storage prefix of CEL roles."""
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 
 
-def stored_program(given: Mapping[str, Any], reserved: Collection[str]) -> dict[str, Any]:
-    """Return the parameter ``cel_program`` as it is stored. ``reserved``: names that variables cannot have. Raises
-    InvalidRequest if a part of it is missing."""
-    variables, expression = given.get("variables") or [], given.get("expression")
+def stored_program(program: Mapping[str, Any], reserved: Collection[str]) -> dict[str, Any]:
+    """Validate the structure of a ``cel_program`` parameter, and return its stored form.
+
+    Raises InvalidRequest if a part is missing, or if a variable has a name in ``reserved``.
+    """
+    variables, expression = program.get("variables") or [], program.get("expression")
     if not expression or not isinstance(expression, str):
         raise InvalidRequest("cel_program.expression cannot be empty")
     if not isinstance(variables, list):
         raise InvalidRequest("cel_program.variables must be a list")
     stored = []
-    for number, each in enumerate(variables):
-        name, text = (each.get("name"), each.get("expression")) if isinstance(each, dict) else ("", "")
+    for number, variable in enumerate(variables):
+        name, text = (variable.get("name"), variable.get("expression")) if isinstance(variable, dict) else ("", "")
         if not isinstance(name, str) or not _NAME.fullmatch(name) or name in reserved:
             raise InvalidRequest(f"variable {number} of cel_program needs a name that is free, such as cert")
         if not text or not isinstance(text, str):
@@ -177,11 +191,11 @@ class CelEngine(Engine):
         await asyncio.to_thread(self.programs.close)
         await super().cleanup()
 
-    async def checked(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the parameter ``cel_program`` as it is stored. Raises InvalidRequest if it is not a valid program."""
-        if not given:
+    async def checked(self, program: Mapping[str, Any]) -> dict[str, Any]:
+        """Compile a ``cel_program`` parameter, and return its stored form. Raises InvalidRequest if it is invalid."""
+        if not program:
             raise InvalidRequest("missing required field 'cel_program'")
-        stored = stored_program(given, {"now", *self.schema.names})
+        stored = stored_program(program, {"now", *self.schema.names})
         await self.programs.check(stored)
         return stored
 

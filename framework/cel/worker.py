@@ -1,7 +1,7 @@
-"""Evaluates programs for ``Evaluator``, in a process of its own. This file must not import anything of Caveau.
+"""The worker process that evaluates CEL programs for ``Evaluator``. This file must not import Caveau.
 
-Tasks and results are messages in MessagePack, each after its length. A task that takes too long or needs too much
-memory ends the process.
+Tasks and results are length-prefixed MessagePack messages. A task that exceeds its CPU or memory limit terminates the
+process.
 """
 
 from __future__ import annotations
@@ -26,31 +26,32 @@ from cel_expr_python.ext import ext_bindings, ext_encoders, ext_lists, ext_math,
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, timestamp_pb2
 from google.protobuf.message import Message
 
-_SECONDS = 1.0  # of processor time, for each task
-_MEMORY = 1 << 30  # bytes of address space; the libraries take a quarter
-_LONGEST = 1 << 20  # bytes of a result
+_SECONDS = 1.0  # per task
+_MEMORY = 1 << 30  # the libraries use a quarter of this
+_LONGEST = 1 << 20
 _IDLE_SECONDS = 60
 _EXTENSIONS = [
     ext_bindings.ExtBindings(), ext_encoders.ExtEncoders(), ext_lists.ExtLists(), ext_math.ExtMath(),
     ext_optional.ExtOptional(), ext_strings.ExtStrings(),
 ]  # fmt: skip
 _STATUS = re.compile(r"^[A-Z_]+: (?:ERROR: )?| \[[A-Z_]+\]$")
-"""What the library adds to its messages."""
+"""The status text that the library adds to its error messages."""
 _PROBLEM = re.compile(r"<input>:\d+:\d+: (.*)")
 _CONDITIONAL = "no matching overload for '_?_:_' applied to '(bool, "
 """The message about ``CONDITION ? A : B`` with values of different types, which OpenBao allows."""
 _TYPES = {"string": 9, "bytes": 12, "int": 3, "uint": 4, "bool": 8}
-"""Numbers of the types in descriptors of Protocol Buffers."""
+"""Field type numbers in Protocol Buffers descriptors."""
 _ENUM, _MESSAGE = 14, 11
 
 
 def main() -> None:
-    if sys.platform != "darwin":  # which refuses it, so that only the time is limited
+    """Serve tasks from standard input until it closes or stays idle."""
+    if sys.platform != "darwin":  # macOS rejects this limit, so only CPU time is limited there
         resource.setrlimit(resource.RLIMIT_AS, (_MEMORY, _MEMORY))
     source, target = sys.stdin.buffer, sys.stdout.buffer
     while select.select([source], [], [], _IDLE_SECONDS)[0] and (size := source.read(4)):
         task = msgpack.unpackb(source.read(int.from_bytes(size)))
-        signal.setitimer(signal.ITIMER_PROF, _SECONDS)  # its signal ends the process
+        signal.setitimer(signal.ITIMER_PROF, _SECONDS)  # SIGPROF terminates the process
         result = msgpack.packb(_run(task))
         if len(result) > _LONGEST:
             result = msgpack.packb({"error": f"its result has more than {_LONGEST >> 20} MiB"})
@@ -62,37 +63,40 @@ def main() -> None:
 def _run(task: Mapping[str, Any]) -> dict[str, Any]:
     """Evaluate the program of a task, or only check it if it has no ``inputs``."""
     schema, names = json.dumps(task["schema"]), tuple(task["names"])
-    whole = task["expression"]
+    source = task["expression"]
     for name, text in reversed(task["variables"]):
-        whole = f"cel.bind({name}, dyn({text}\n), {whole}\n)"
+        source = f"cel.bind({name}, dyn({text}\n), {source}\n)"
     try:
         if "inputs" not in task:
-            known = (*names, *(name for name, _ in task["variables"]))
+            declared = (*names, *(name for name, _ in task["variables"]))
             for text in [*(text for _, text in task["variables"]), task["expression"]]:
-                _compiled(schema, known, text)  # first each part, for better messages
-            _compiled(schema, names, whole)
+                _compiled(schema, declared, text)  # first each part, for better messages
+            _compiled(schema, names, source)
             return {"value": None}
         inputs = {**_whole(task["inputs"]), "now": datetime.fromtimestamp(task["now"], UTC)}
-        found = _compiled(schema, names, whole).eval(data=inputs)
-        if found.type() == cel.Type.ERROR:
-            raise RuntimeError(found.value())
-        value = found.plain_value()
+        result = _compiled(schema, names, source).eval(data=inputs)
+        if result.type() == cel.Type.ERROR:
+            raise RuntimeError(result.value())
+        value = result.plain_value()
     except MemoryError:
         return {"error": "it needs too much memory"}
-    except Exception as error:  # whatever the libraries raise for a program is an error in it
+    except Exception as error:  # any exception from the libraries is reported as an error in the program
         return {"error": _STATUS.sub("", str(error))}
     if isinstance(value, Message):
-        shown = json_format.MessageToDict(value, preserving_proto_field_name=True, use_integers_for_enums=True)
-        return {"message": value.DESCRIPTOR.name, "value": shown}
+        fields = json_format.MessageToDict(value, preserving_proto_field_name=True, use_integers_for_enums=True)
+        return {"message": value.DESCRIPTOR.name, "value": fields}
     return {"value": value if isinstance(value, str | bool) else None}
 
 
 def _whole(value: Any) -> Any:
-    """Convert an input so that the library, which takes texts and bytes only up to a zero byte, gets all of it."""
+    """Convert an input for the library, which truncates strings and bytes at a NUL byte.
+
+    Bytes become a bytearray, which is not truncated. Raises RuntimeError for a string with a NUL byte.
+    """
     if isinstance(value, dict):
-        return {_whole(name): _whole(each) for name, each in value.items()}
+        return {_whole(name): _whole(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_whole(each) for each in value]
+        return [_whole(item) for item in value]
     if isinstance(value, str) and "\0" in value:
         raise RuntimeError("a text of the request contains a zero byte")
     return bytearray(value) if isinstance(value, bytes) else value
@@ -100,13 +104,13 @@ def _whole(value: Any) -> Any:
 
 @lru_cache(256)
 def _compiled(schema: str, names: tuple[str, ...], text: str) -> Any:
-    """Raises an exception if the program has an error, including wrong types."""
+    """Compile an expression, with caching. Raises the library's exception if it has a syntax or type error."""
     environment = _environment(schema, names)
     try:
         return environment.compile(text)
     except Exception as error:
         problems = _PROBLEM.findall(str(error))
-        if not problems or any(_CONDITIONAL not in each for each in problems):
+        if not problems or any(_CONDITIONAL not in problem for problem in problems):
             raise
     return environment.compile(text, disable_check=True)
 
@@ -136,10 +140,10 @@ def _pool(schema: str) -> Any:
             enum.value.add(name=value, number=number)
     outer: dict[str, Any] = {}
     for name, fields in stored["messages"].items():
-        group, _, own = name.rpartition(".")
+        group, _, short_name = name.rpartition(".")
         if group and group not in outer:
             outer[group] = file.message_type.add(name=group)
-        message = outer[group].nested_type.add(name=own) if group else file.message_type.add(name=own)
+        message = outer[group].nested_type.add(name=short_name) if group else file.message_type.add(name=short_name)
         for number, (field, kind) in enumerate(fields.items(), 1):
             plain = kind.removesuffix("*")
             added = message.field.add(name=field, number=number, label=3 if kind != plain or kind == "map" else 1)
@@ -182,13 +186,13 @@ def _encode_json(value: Any) -> Any:
 
 
 def _plain(value: Any) -> Any:
-    """Convert a value to what JSON can contain."""
+    """Convert a CEL value to a JSON-serializable one."""
     if isinstance(value, cel.Value):
         return _plain(value.plain_value())
     if isinstance(value, Mapping):
-        return {str(name): _plain(each) for name, each in value.items()}
+        return {str(name): _plain(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_plain(each) for each in value]
+        return [_plain(item) for item in value]
     return base64.b64encode(value).decode() if isinstance(value, bytes | bytearray) else value
 
 
@@ -219,7 +223,7 @@ def _regex_replace(text: str, pattern: str, replacement: str) -> str:
 
 
 def _function(name: str, result: Any, *overloads: tuple[Any, ...], work: Any) -> Any:
-    """Declare a function. ``overloads``: the types of its parameters."""
+    """Declare a CEL function that ``impl`` implements. Each of ``overloads`` is a tuple of parameter types."""
     return cel.FunctionDecl(
         name,
         [
@@ -235,8 +239,8 @@ _FUNCTIONS = [
     _function("decode_json", _T.DYN, (_T.STRING,), work=_decode_json),
     _function("encode_json", _T.DYN, (_T.MAP,), (_T.LIST,), (_T.STRING,), (_T.INT,), (_T.DOUBLE,), (_T.BOOL,),
               work=_encode_json),
-    _function("sets.contains", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: all(each in a for each in b)),
-    _function("sets.intersects", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: any(each in a for each in b)),
+    _function("sets.contains", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: all(item in a for item in b)),
+    _function("sets.intersects", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: any(item in a for item in b)),
     _function("regex.replace", _T.STRING, (_T.STRING, _T.STRING, _T.STRING), work=_regex_replace),
 ]  # fmt: skip
 

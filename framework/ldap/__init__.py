@@ -1,5 +1,5 @@
-"""The client for LDAP directories, which the auth method and the secrets engine ``ldap`` share.
+"""The LDAP client that the ``ldap`` auth method and secrets engine share.
 
-``settings`` declares how to reach a directory. ``connection`` binds and searches. It needs the package ldap3, so import
-it only when it is used. ``threads`` runs it next to the event loop.
+``settings`` declares the connection settings. ``connection`` binds and searches; it needs the ldap3 package, so import
+it lazily. ``threads`` runs it outside the event loop.
 """

@@ -20,7 +20,7 @@ NO_VERDICT = (1, 2, 3, 7, 8, 10, 11, 13, 51, 52, 80)
 that does not allow this kind of bind, or only over TLS."""
 _BUSY = (51, 52)
 _TOO_MANY_ENTRIES = 4
-_PAGE = 500  # entries; most directories allow this many at a time
+_PAGE = 500  # most directories allow this page size
 ANY = "(objectClass=*)"
 
 
@@ -29,18 +29,18 @@ class DirectoryError(Exception):
 
 
 class Busy(DirectoryError):
-    """The directory can be reached, but does not work at the moment."""
+    """The directory is reachable, but is busy or unavailable."""
 
 
 class NoAnswer(DirectoryError):
-    """The connection was lost, or the directory did not answer in time. It may still make a change."""
+    """The connection was lost or timed out. The directory may still apply the change."""
 
 
 class DirectoryConnection:
     """One connection to the first URL that can be reached. Its methods raise DirectoryError."""
 
     dereferencing: str = ldap3.DEREF_NEVER
-    page_size: int = 0  # of the results of searches; 0: all at once
+    page_size: int = 0  # for search results; 0 disables paging
 
     def __init__(self, settings: DirectorySettings) -> None:
         self.settings = settings
@@ -56,6 +56,7 @@ class DirectoryConnection:
 
     @contextmanager
     def connected(self) -> Iterator[None]:
+        """Connect to the first reachable URL for the duration of the block, and convert errors to DirectoryError."""
         tls, problems = _Tls(self.settings.tls()), []
         for number, url in enumerate(self.settings.urls, 1):
             self.others = self.settings.urls[number:]
@@ -111,7 +112,9 @@ class DirectoryConnection:
         return False
 
     def bind_with_any(self, name: str, passwords: Sequence[str]) -> str:
-        """Bind with the account of the server, whose password may be changing, and return the accepted password."""
+        """Bind as ``name`` with each password in turn, since a rotation may be in progress. Returns the accepted
+        one.
+        """
         for password in passwords:
             if self.bind(name, password):
                 return password
@@ -145,7 +148,7 @@ class DirectoryConnection:
 
     @property
     def result(self) -> str:
-        """The last answer of the directory, in words."""
+        """The description and message of the directory's last result."""
         result = self.connection.result
         return f"{result['description']} {result['message']}".strip()
 

@@ -1,8 +1,8 @@
-"""The settings that say how to reach a directory. Records declare them with these types:
+"""LDAP connection settings. Stored records declare them with these types:
 
 @dataclass(frozen=True, slots=True)
 class Config(Settings, DirectorySettings):
-    url: Url = LOCAL
+    url: Url = DEFAULT_URL
     starttls: StartTls = False
     ...
 """
@@ -64,7 +64,7 @@ class DirectorySettings:
 
     @property
     def all_urls(self) -> list[str]:
-        """The URLs of all servers that get bindpass."""
+        """The URLs of all servers that receive ``bindpass``."""
         return self.urls
 
     @property
@@ -73,25 +73,27 @@ class DirectorySettings:
 
     @property
     def seconds(self) -> int:
-        """The longest time that a request to the directory can take."""
+        """The maximum duration of a request in seconds, including a connection attempt to each URL."""
         connecting = len(self.urls) * (self.connection_timeout or CONNECTION_SECONDS)
         return connecting + (self.request_timeout or REQUEST_SECONDS)
 
     def has_only_recipients_of(self, old: DirectorySettings) -> bool:
-        """Return whether bindpass is sent only to servers that get it already. One may get it over TLS now."""
-        known = _recipients(old.all_urls)
+        """Return whether ``bindpass`` goes only to servers that received it under ``old``. An upgrade to TLS is
+        allowed.
+        """
+        previous = _recipients(old.all_urls)
         return all(
-            known & {(host, port, scheme), (host, port, "ldap")} for host, port, scheme in _recipients(self.all_urls)
+            previous & {(host, port, scheme), (host, port, "ldap")} for host, port, scheme in _recipients(self.all_urls)
         )
 
     def check_directory(self) -> None:
-        """Raise InvalidRequest if a URL or a setting of TLS is wrong."""
+        """Raise InvalidRequest if a URL or a TLS setting is invalid."""
         for url in self.all_urls or ("",):
             _check_url(url)
         self.tls()
 
     def tls(self) -> ssl.SSLContext:
-        """The context for connections. Raises InvalidRequest if the settings are wrong."""
+        """Return the TLS context for connections. Raises InvalidRequest if the settings are invalid."""
         lowest, highest = _VERSIONS[self.tls_min_version], _VERSIONS[self.tls_max_version]
         if lowest > highest:
             raise InvalidRequest("'tls_max_version' must be greater than or equal to 'tls_min_version'")
@@ -105,19 +107,19 @@ def split_urls(text: str) -> list[str]:
 
 
 def _recipients(urls: Iterable[str]) -> set[tuple[str, int, str]]:
-    """Each server, and how it is reached: the host, the port (0: one that is usual for LDAP) and the scheme."""
-    places = map(urlsplit, urls)
-    return {(str(each.hostname), 0 if each.port in _PORTS else each.port or 0, each.scheme) for each in places}
+    """Return the host, port and scheme of each URL. The standard LDAP ports are normalized to 0."""
+    parsed_urls = map(urlsplit, urls)
+    return {(str(url.hostname), 0 if url.port in _PORTS else url.port or 0, url.scheme) for url in parsed_urls}
 
 
 def _check_url(url: str) -> None:
     """Raise InvalidRequest unless ``url`` is an LDAP URL with a host. As in Vault, what follows the port is ignored."""
     try:
         parts = urlsplit(url)
-        good = parts.scheme in ("ldap", "ldaps") and parts.hostname and parts.port != 0
+        is_valid = parts.scheme in ("ldap", "ldaps") and parts.hostname and parts.port != 0
     except ValueError:
-        good = False
-    if not good or parts.username is not None:
+        is_valid = False
+    if not is_valid or parts.username is not None:
         raise InvalidRequest("url must have the form ldap://HOST:PORT or ldaps://HOST:PORT")
 
 

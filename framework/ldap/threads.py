@@ -1,4 +1,4 @@
-"""Runs the blocking client next to the event loop."""
+"""Runs the blocking LDAP client in threads, outside the event loop."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ if TYPE_CHECKING:  # needs ldap3, which not every installation has
 
 C = TypeVar("C", bound="DirectoryConnection")
 T = TypeVar("T")
-_MOST = 32  # concurrent connections to a directory; further requests wait
+_MOST = 32  # per mount; further requests wait
 
 
 class DirectoryThreads:
-    """The connections of one mount."""
+    """The thread pool and the active LDAP connections of one mount."""
 
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(_MOST, "ldap")
