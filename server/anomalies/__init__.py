@@ -1,1 +1,1 @@
-"""What the audit log shows: who has read a secret, and which requests were unusual."""
+"""Audit log analysis: which clients have read a secret, and which requests were anomalous."""

@@ -1,4 +1,4 @@
-"""An answered request, as the audit log shows it, and who has read a secret."""
+"""Parses audit entries into `Access` records, and finds the clients that have read a secret."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ MOST_READERS: Final = 10_000
 
 
 class Access(NamedTuple):
-    """An answered request.
+    """A completed request, as recorded in the audit log.
 
-    ``time`` is in seconds since the epoch. ``name`` is the display name of the token, with its role or policies if that
-    does not identify it; empty for requests without a valid token. ``namespace`` is a path that ends in a slash, or
-    empty. ``path`` and ``mount`` are relative to it. ``read``: the client has received data that is stored at ``path``.
+    ``time`` is in seconds since the epoch. ``name`` is the token's display name, followed by its role or policies if
+    the name alone does not identify it; it is empty for requests without a valid token. ``namespace`` is a path that
+    ends in a slash, or empty, and ``path`` and ``mount`` are relative to it. ``read`` is true if the client received
+    data that is stored at ``path``.
     """
 
     time: float
@@ -38,7 +39,7 @@ class Access(NamedTuple):
 
     @property
     def client(self) -> str:
-        """Identifies the client: its entity, its token if that has none, or else its address."""
+        """The key that identifies the client: its entity ID, otherwise its token's name, otherwise its address."""
         return self.entity_id or self.name or self.address
 
     @property
@@ -46,8 +47,11 @@ class Access(NamedTuple):
         return self.namespace + self.path
 
     def is_at(self, secret: str) -> bool:
-        """Whether the request was for ``secret``, or for something below it if it ends in a slash. ``secret`` may
-        contain ``*`` and ``+``, as in a policy. In KV version 2, ``secret/x`` also means ``secret/data/x``."""
+        """Return whether the request was for the path ``secret``, or for a path below it if it ends in a slash.
+
+        ``secret`` may contain ``*`` and ``+``, as in a policy. For KV version 2, ``secret/x`` also matches
+        ``secret/data/x``.
+        """
         if self._matches(secret):
             return True
         mount = self.namespace + self.mount
@@ -61,14 +65,15 @@ class Access(NamedTuple):
 
 @functools.lru_cache(maxsize=64)
 def _rules(secret: str) -> PathRules[bool]:
+    """Compile a path pattern into a matcher. A trailing slash matches everything below the path."""
     return PathRules({secret + "*" * secret.endswith("/"): True})
 
 
 def parse(entry: Any) -> Access | None:
-    """Convert an audit entry of Caveau, OpenBao or Vault. Returns None for the entry of a request, because the entry of
-    its response says the same and more.
+    """Convert a Caveau, OpenBao or Vault audit entry to an `Access`.
 
-    Raises KeyError, TypeError, AttributeError or ValueError if this is not an audit entry.
+    Returns None for a request entry, because the response entry contains the same information and more. Raises
+    KeyError, TypeError, AttributeError or ValueError if ``entry`` is not an audit entry.
     """
     if entry["type"] != "response":
         if entry["type"] == "request" and "path" in entry["request"]:
@@ -77,23 +82,23 @@ def parse(entry: Any) -> Access | None:
     request, response, error = entry["request"], entry.get("response") or {}, entry.get("error") or ""
     namespace = request.get("namespace") or {}
     path: str = request["path"]
-    given = path.startswith("auth/") and not path.startswith("auth/token/") and bool(response.get("auth"))
+    is_login = path.startswith("auth/") and not path.startswith("auth/token/") and bool(response.get("auth"))
     token = entry.get("auth") or {}
-    if given and not token.get("client_token"):
+    if is_login and not token.get("client_token"):
         token = response["auth"]
-    known = bool(token.get("client_token"))
+    has_token = bool(token.get("client_token"))
     operation = request["operation"]
     access = Access(
         parse_rfc3339(entry["time"]),
         token.get("entity_id") or "",
-        _name(token) if known else "",
+        _name(token) if has_token else "",
         operation,
         namespace.get("path") or "",
         path,
         request.get("mount_point") or "",
         request.get("remote_address") or "",
-        login=given,
-        refused=bool(error) and (_DENIED in error or (not known and path.startswith("auth/"))),
+        login=is_login,
+        refused=bool(error) and (_DENIED in error or (not has_token and path.startswith("auth/"))),
         read=operation == "read" and not error and _has_data(request, response),
         namespace_id=namespace.get("id") or "",
     )
@@ -103,21 +108,23 @@ def parse(entry: Any) -> Access | None:
 
 
 def shown_name(display_name: str, policies: Sequence[str], entity_id: str, metadata: Mapping[str, str]) -> str:
-    """Name the owner of a token for people: ``userpass-alice``, ``approle (ci)``, ``token (backup)``."""
+    """Return a human-readable name for a token's owner: ``userpass-alice``, ``approle (ci)``, ``token (backup)``."""
     if role := metadata.get("role_name"):
         return f"{display_name} ({role})"
-    others = [each for each in policies if each not in ("default", display_name)]
-    return display_name if entity_id or not others else f"{display_name} ({', '.join(others)})"
+    other_policies = [policy for policy in policies if policy not in ("default", display_name)]
+    return display_name if entity_id or not other_policies else f"{display_name} ({', '.join(other_policies)})"
 
 
 def _name(token: Mapping[str, Any]) -> str:
+    """Return the human-readable name for the ``auth`` object of an audit entry."""
     policies, metadata = token.get("policies") or (), token.get("metadata") or {}
     return shown_name(token.get("display_name") or "token", policies, token.get("entity_id") or "", metadata)
 
 
 def _has_data(request: Mapping[str, Any], response: Mapping[str, Any]) -> bool:
+    """Return whether an audited response delivered data to the client, directly or in a wrapping token."""
     data = response.get("data")
-    if not data:  # a wrapping token that the client did not ask for stands for a request that waits for approvals
+    if not data:  # A wrapping token that the client did not request means that a control group has yet to approve.
         return bool(response.get("wrap_info") and request.get("wrap_ttl"))
     if isinstance(data, str):  # a single hash for many values
         return True
@@ -128,7 +135,7 @@ def _has_data(request: Mapping[str, Any], response: Mapping[str, Any]) -> bool:
 
 @dataclass(slots=True)
 class Reader:
-    """A client at one address. ``last`` is its last read; ``first`` is the time of the first one."""
+    """The reads of one client from one address. ``last`` is the latest read, and ``first`` the time of the first."""
 
     last: Access
     first: float
@@ -136,14 +143,17 @@ class Reader:
 
 
 class Readers:
-    """The clients that have read ``secret``, and from where. See `Access.is_at`. Of very many, the last ones are kept.
-    It sees requests in the order of time."""
+    """Collects the clients that have read ``secret`` (see `Access.matches_path`), with their addresses.
+
+    Requests must be added in chronological order. Only the ``MAX_READERS`` most recent readers are kept.
+    """
 
     def __init__(self, secret: str) -> None:
         self._secret = secret
-        self._readers: OrderedDict[tuple[str, str], Reader] = OrderedDict()  # the last one first
+        self._readers: OrderedDict[tuple[str, str], Reader] = OrderedDict()  # most recent first
 
     def see(self, access: Access) -> None:
+        """Count ``access`` if it is a read of the secret."""
         if not access.read or not access.is_at(self._secret):
             return
         key = access.client, access.address

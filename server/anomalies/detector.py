@@ -1,7 +1,7 @@
-"""Finds unusual requests by comparing each client with what it did before.
+"""Detects anomalous requests by comparing each client with its own history.
 
-Time is divided into periods of five minutes. All requests of a client in a period are judged together, so that reading
-a thousand secrets is one finding. No more memory is used for more requests: see the limits below.
+Time is divided into five-minute periods. All requests of a client in a period are evaluated together, so reading a
+thousand secrets produces one finding. The limits below bound memory use, regardless of the number of requests.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ MOST_CLIENTS: Final = 10_000
 MOST_KNOWN: Final = 100_000  # paths and networks of all clients together
 _MOST_STRANGERS: Final = 1_000
 _MOST_CREATED: Final = 10_000
-_MOST_NOTED: Final = 20_000  # new paths and networks in a period
+_MOST_NOTED: Final = 20_000  # new paths and networks per period
 _LONGEST_PATH: Final = 500
-_PART: Final = 2000  # known values
+_PART: Final = 2000  # known paths and networks per chunk of saved state
 _HOUR, _DAY = 3600, 86400
-_NEW_SECONDS: Final = _DAY  # for this long, a new secret can have new readers
-_BUSIER: Final = 5  # times the highest rate before
+_NEW_SECONDS: Final = _DAY  # for this long, new readers of a new secret are not anomalous
+_BUSIER: Final = 5  # multiple of the previous peak rate
 _MORE_REFUSALS: Final = 3
 _ENOUGH_READS: Final = 20  # each path counts once per hour
 _ENOUGH_DAYS: Final = 4  # with requests
-_ENOUGH_CLIENTS: Final = 5  # to compare one with the others
+_ENOUGH_CLIENTS: Final = 5  # needed to compare a client with the others
 _MANY_PATHS: Final = 20
 PRIVATE: Final = "private networks"
 _USUAL: Final = AnomalyDetectionConfig()
@@ -42,8 +42,11 @@ _OWN_MOUNTS: Final = ("sys/", "auth/", "identity/", "cubbyhole/")
 
 
 class Finding(NamedTuple):
-    """Something unusual. ``kind`` is ``rate``, ``path``, ``refusals`` or ``network``. ``identity`` is the name of the
-    client. ``reason`` says what was unusual compared with what."""
+    """A detected anomaly.
+
+    ``kind`` is ``rate``, ``path``, ``refusals`` or ``network``. ``identity`` is the client's name. ``reason`` describes
+    the anomaly and the baseline that it was compared with.
+    """
 
     time: float
     kind: str
@@ -53,6 +56,7 @@ class Finding(NamedTuple):
     reason: str
 
     def shown(self) -> dict[str, str]:
+        """Return the finding as a dictionary, with the time in RFC 3339 format."""
         return self._asdict() | {"time": rfc3339(self.time)}
 
 
@@ -63,33 +67,36 @@ class _Activity:
 
     def __init__(self, first: Access, client: Client | None) -> None:
         self.first = first
-        self.client = client  # None if it is new
+        self.client = client  # None for a new client
         self.requests = self.refusals = 0
-        self.refused = first  # the last refused request
-        self.paths: dict[int, Access] = {}  # CRC-32 of new paths that it has read, each with the first read
+        self.refused = first  # the last denied request
+        self.paths: dict[int, Access] = {}  # the first read of each new path, by CRC-32 of the path
         self.networks: dict[str, Access] = {}
 
 
 class Detector:
-    """Call ``see`` for each request, and ``end_period`` before the first one for which ``is_over`` is true."""
+    """Learns a baseline for each client and reports deviations from it.
+
+    Call ``observe`` for each request. If ``is_period_over`` is true for a request's time, call ``end_period`` first.
+    """
 
     def __init__(self, limits: AnomalyDetectionConfig = _USUAL) -> None:
         self._limits = limits
-        self._clients: OrderedDict[str, Client] = OrderedDict()  # the longest inactive one first
-        self._strangers: OrderedDict[str, Client] = OrderedDict()  # addresses without a valid token, as above
+        self._clients: OrderedDict[str, Client] = OrderedDict()  # least recently active first
+        self._strangers: OrderedDict[str, Client] = OrderedDict()  # addresses without a valid token; same order
         self._known = 0
         self._created: OrderedDict[int, float] = OrderedDict()  # CRC-32 of a path -> when it was created
         self._period = 0
         self._active: dict[str, _Activity] = {}
-        self._strange = 0  # number of strangers in this period
-        self._noted = 0  # paths and networks in this period
+        self._strange = 0  # number of anonymous clients in this period
+        self._noted = 0  # number of new paths and networks in this period
 
     def is_over(self, time: float) -> bool:
-        """Whether ``time`` is after the current period, or long before it, because a log has wrong times."""
+        """Return whether ``time`` is after the current period, or long before it (a log can have wrong timestamps)."""
         return not self._period - 1 <= time // PERIOD <= self._period
 
     def see(self, access: Access, count: int = 1) -> None:
-        """Process ``count`` equal requests."""
+        """Add ``count`` identical requests to the current period."""
         if len(access.path) > _LONGEST_PATH:
             access = access._replace(path=access.path[:_LONGEST_PATH] + "...")
         if not self._active:
@@ -124,55 +131,70 @@ class Detector:
                 self._created.popitem(last=False)
 
     def _remembered(self, access: Access) -> OrderedDict[str, Client]:
-        """Where the client is remembered. Strangers have a place of their own, so that they cannot displace others."""
+        """Return the table that holds the baseline of the client that sent ``access``.
+
+        Anonymous clients have a separate table, so that they cannot evict authenticated ones.
+        """
         return self._clients if access.name else self._strangers
 
-    def _note(self, noted: dict[T, Access], value: T, access: Access) -> None:
-        if value not in noted and self._noted < _MOST_NOTED:
+    def _note(self, first_uses: dict[T, Access], value: T, access: Access) -> None:
+        """Record ``access`` as the first use of a new path or network, unless the period's limit is reached."""
+        if value not in first_uses and self._noted < _MOST_NOTED:
             self._noted += 1
-            noted[value] = access
+            first_uses[value] = access
 
     def end_period(self) -> Iterator[list[Finding]]:
-        """Judge the clients that were active in the period. Yields after each of them."""
+        """Evaluate the clients that were active in the period and update their baselines.
+
+        Yields the list of findings for each client, even if it is empty, so that the caller can pause between clients.
+        """
         active, self._active = self._active, {}
         self._strange = self._noted = 0
         surge = self._surge(active)
         for key, activity in active.items():
             client = activity.client or Client(activity.first.time)
-            remembered = self._remembered(activity.first)
-            self._known -= client.size if remembered.pop(key, None) else 0
-            remembered[key] = client
+            baselines = self._remembered(activity.first)
+            self._known -= client.size if baselines.pop(key, None) else 0
+            baselines[key] = client
             yield list(self._judged(client, activity, surge))
             self._learn(client, activity)
 
     def _surge(self, active: dict[str, _Activity]) -> float:
-        """How many times busier most clients are than ever before, for example after an outage. At least 1."""
-        busier = sorted(
-            each.requests / each.client.requests.highest
-            for each in active.values()
-            if each.client is not None and each.first.name
+        """Return the median ratio of the clients' request counts to their previous peaks, but at least 1.
+
+        This compensates for a surge that affects most clients, for example after an outage.
+        """
+        ratios = sorted(
+            activity.requests / activity.client.requests.highest
+            for activity in active.values()
+            if activity.client is not None and activity.first.name
         )
-        return max(1.0, busier[len(busier) // 2]) if len(busier) >= _ENOUGH_CLIENTS else 1.0
+        return max(1.0, ratios[len(ratios) // 2]) if len(ratios) >= _ENOUGH_CLIENTS else 1.0
 
     def state(self) -> Iterator[dict[str, Any]]:
-        """What is known about clients, in parts of about 30 kB as JSON, for ``restore``."""
-        part: dict[str, Any] = {}
+        """Serialize the client baselines for ``restore``, in chunks of about 30 kB of JSON."""
+        chunk: dict[str, Any] = {}
         size = 0
         for key, client in self._clients.items():
-            part[key] = client.state()
+            chunk[key] = client.state()
             size += client.size + 10
             if size >= _PART:
-                yield part
-                part, size = {}, 0
-        yield part
+                yield chunk
+                chunk, size = {}, 0
+        yield chunk
 
-    def restore(self, part: dict[str, Any]) -> None:
-        for key, state in part.items():
+    def restore(self, chunk: dict[str, Any]) -> None:
+        """Load the client baselines from one chunk that ``state`` produced."""
+        for key, state in chunk.items():
             client = self._clients[key] = Client(state[0])
             client.restore(state)
             self._known += client.size
 
     def _judged(self, client: Client, activity: _Activity, surge: float) -> Iterator[Finding]:
+        """Yield the anomalies in a client's activity in this period, compared with its baseline.
+
+        During the learning period, only spikes of denied requests are reported. ``surge`` scales the rate threshold.
+        """
         limits, first = self._limits, activity.first
         highest = client.refusals.highest
         if activity.refusals >= limits.min_refusals and activity.refusals > highest * _MORE_REFUSALS:
@@ -186,15 +208,17 @@ class Detector:
             text = f"{activity.requests:,} requests in 5 minutes; before, there were {_at_most(highest)}"
             yield _found("rate", first, text)
         since = rfc3339(client.since)[:10]
-        new = [each for path, each in activity.paths.items() if each.time - self._created.get(path, 0) > _NEW_SECONDS]
-        names = [each.full_path for each in new]
+        new_reads = [
+            read for path, read in activity.paths.items() if read.time - self._created.get(path, 0) > _NEW_SECONDS
+        ]
+        names = [read.full_path for read in new_reads]
         highest = client.new_paths.highest
-        if new and client.paths.is_settled(_ENOUGH_READS):
+        if new_reads and client.paths.is_settled(_ENOUGH_READS):
             text = f"read {_some(names)} for the first time, after reading only {len(client.paths.known):,} others"
-            yield _found("path", new[0], f"{text} since {since}")
-        elif len(new) >= _MANY_PATHS and len(new) > highest * _BUSIER:
+            yield _found("path", new_reads[0], f"{text} since {since}")
+        elif len(new_reads) >= _MANY_PATHS and len(new_reads) > highest * _BUSIER:
             text = f"read {_some(names)} for the first time; before, it read {_at_most(highest)} new ones"
-            yield _found("path", new[0], text)
+            yield _found("path", new_reads[0], text)
         for network, access in activity.networks.items():
             if client.networks.is_settled(_ENOUGH_DAYS):
                 verb = "logged in" if access.login else "sent a request"
@@ -202,6 +226,9 @@ class Detector:
                 yield _found("network", access, text + _some(list(client.networks.known)))
 
     def _learn(self, client: Client, activity: _Activity) -> None:
+        """Merge a period's activity into the client's baseline, then evict the least recently active clients over the
+        limits.
+        """
         time = activity.first.time
         client.requests.add(activity.requests, time)
         client.refusals.add(activity.refusals, time)
@@ -218,15 +245,15 @@ class Detector:
 
 
 def findings(accesses: Iterable[Access], limits: AnomalyDetectionConfig = _USUAL) -> Iterator[Finding]:
-    """What was unusual in a log."""
+    """Run a new detector over the requests of a log and yield its findings."""
     detector = Detector(limits)
     for access in accesses:
         if detector.is_over(access.time):
-            for found in detector.end_period():
-                yield from found
+            for client_findings in detector.end_period():
+                yield from client_findings
         detector.see(access)
-    for found in detector.end_period():
-        yield from found
+    for client_findings in detector.end_period():
+        yield from client_findings
 
 
 def _found(kind: str, access: Access, reason: str) -> Finding:
@@ -234,20 +261,21 @@ def _found(kind: str, access: Access, reason: str) -> Finding:
 
 
 def _at_most(number: int) -> str:
+    """Describe a previous peak for the reason of a finding: "never more than 12", or "none"."""
     return f"never more than {number:,}" if number else "none"
 
 
 def _some(names: list[str]) -> str:
-    """The first names, and how many more there are."""
+    """Join the first two names, followed by the number of remaining ones."""
     more = len(names) - 2
     return f"{', '.join(names[:2])} and {more:,} more" if more > 0 else " and ".join(names)
 
 
 @lru_cache(4096)
 def _network(address: str) -> str:
-    """The network of an address. Providers move clients within a /16 (IPv4) or a /32 (IPv6).
+    """Return the network of an address: its /16 (IPv4) or /32 (IPv6), within which providers move clients.
 
-    All addresses that are not public are one network, because containers, VPNs and clusters get new ones all the time.
+    All non-public addresses count as one network, because containers, VPNs and clusters change addresses constantly.
     """
     try:
         ip = ip_address(address)

@@ -1,4 +1,4 @@
-"""What is usual for a client, in limited memory."""
+"""Per-client baselines of normal behaviour, with bounded memory use."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ from typing import Any, Final, Generic, TypeVar
 
 T = TypeVar("T", int, str)
 
-MOST_VALUES: Final = 1000  # a client that uses more different values than this has no habit
+MOST_VALUES: Final = 1000  # a client that uses this many distinct values has no stable baseline
 _RARE: Final = 0.05
 _WEEK: Final = 7 * 86400
 
 
 class Habit(Generic[T]):
-    """The different values that a client uses, such as paths or networks. Each counts once for the same ``time``, which
-    is the number of an hour or a day.
+    """The distinct values, such as paths or networks, that a client has used.
 
-    ``known`` has the last time at which a value was used, negative if that was the only one. ``once`` is the number of
-    these.
+    ``time`` is the index of an hour or a day, and a value counts at most once per index. ``known`` maps each value to
+    the time of its last use, negated if that was its only use. ``once`` is the number of values that were used only
+    once, and ``used`` is the total number of uses.
     """
 
     __slots__ = ("known", "once", "used")
@@ -27,7 +27,7 @@ class Habit(Generic[T]):
         self.once = 0
 
     def use(self, value: T, time: int) -> bool:
-        """Count the use of a known value. Returns False if it is new."""
+        """Count a use of a known value. Returns False, and counts nothing, if the value is new."""
         last = self.known.get(value)
         if last is None:
             return False
@@ -38,13 +38,14 @@ class Habit(Generic[T]):
         return True
 
     def add(self, value: T, time: int) -> None:
+        """Record the first use of a new value, unless the history is full."""
         if len(self.known) < MOST_VALUES:
             self.known[value] = -time
             self.once += 1
             self.used += 1
 
     def state(self) -> list[Any]:
-        """For ``restore``."""
+        """Serialize the history as JSON types, for ``restore``."""
         repeated = [value for value, last in self.known.items() if last >= 0]
         once = [value for value, last in self.known.items() if last < 0]
         return [self.used, repeated, once]
@@ -54,16 +55,16 @@ class Habit(Generic[T]):
         self.known = dict.fromkeys(repeated, 1) | dict.fromkeys(once, -1)
         self.once = len(once)
 
-    def is_settled(self, enough: int) -> bool:
-        """Whether the client has used values at least ``enough`` times, and rarely new ones.
+    def is_settled(self, min_uses: int) -> bool:
+        """Return whether there were at least ``min_uses`` uses, and new values have become rare.
 
-        The probability that the next value is new is about the share of values that were used once (Good and Turing).
+        The probability that the next value is new is about the share of values used only once (Good-Turing estimate).
         """
-        return self.used >= enough and self.once <= self.used * _RARE and len(self.known) < MOST_VALUES
+        return self.used >= min_uses and self.once <= self.used * _RARE and len(self.known) < MOST_VALUES
 
 
 class Peak:
-    """The highest number in a period, in this week and the last one in which there was any."""
+    """Tracks the highest per-period count over the two most recent weeks with any activity."""
 
     __slots__ = ("before", "latest", "week")
 
@@ -71,6 +72,7 @@ class Peak:
         self.before = self.latest = self.week = 0
 
     def add(self, number: int, time: float) -> None:
+        """Record the count of the period at ``time``, starting a new week if necessary."""
         if (week := int(time // _WEEK)) != self.week:
             self.before, self.latest, self.week = self.latest, 0, week
         self.latest = max(self.latest, number)
@@ -87,7 +89,7 @@ class Peak:
 
 
 class Client:
-    """What is known about a client. ``since`` is the time of its first request."""
+    """The learned baseline of a client. ``since`` is the time of its first request."""
 
     __slots__ = ("networks", "new_paths", "paths", "refusals", "requests", "since")
 
@@ -99,15 +101,16 @@ class Client:
 
     @property
     def size(self) -> int:
+        """The number of known paths and networks, which counts towards the memory limit."""
         return len(self.paths.known) + len(self.networks.known)
 
     def state(self) -> list[Any]:
-        """For ``restore``, as JSON types."""
+        """Serialize the baseline as JSON types, for ``restore``."""
         return [self.since, *(part.state() for part in self._parts)]
 
     def restore(self, state: list[Any]) -> None:
-        for part, each in zip(self._parts, state[1:], strict=True):
-            part.restore(each)
+        for part, part_state in zip(self._parts, state[1:], strict=True):
+            part.restore(part_state)
 
     @property
     def _parts(self) -> tuple[Habit[Any] | Peak, ...]:

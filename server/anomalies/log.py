@@ -1,4 +1,4 @@
-"""Reads audit logs: whole ones in the order of time, or the last reads of a secret."""
+"""Reads audit logs, either completely in chronological order, or backwards to find the latest requests for a path."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ _UNREADABLE: Final = {
 }
 _DAMAGE: Final = (EOFError, OSError, lzma.LZMAError, zlib.error)
 _NO_ENTRY: Final = (KeyError, TypeError, AttributeError, ValueError, OverflowError)
-_LONGEST: Final = 64 << 20  # bytes of a line; requests are limited to half of that
+_LONGEST: Final = 64 << 20  # requests are limited to half of this
 _NAMED: Final = 5
 _BLOCK: Final = 1 << 20
 _OF_A_REQUEST: Final = b'","type":"request",'  # after the time, which is the first field
-_START: Final = 70  # bytes that contain these two fields
+_START: Final = 70  # the time and type fields fit in this prefix
 _DOCKER: Final = b'{"log":"'
 _CRI: Final = re.compile(rb"\d{4}-\d\d-\d\dT\S+ (stdout|stderr) ([PF]) ")
 
@@ -42,41 +42,44 @@ class Unreadable(Exception):
 
 
 class ContainerLog:
-    """Finds the original lines in the files of Docker (an object for each line) and of containerd, CRI-O and Podman
-    (time, stream and ``F`` before each line). Both split long lines; lines of other files stay as they are."""
+    """Reassembles the original lines from the log files of container runtimes.
+
+    Docker writes a JSON object per line; containerd, CRI-O and Podman prefix each line with the time, the stream and
+    ``F``. Both formats split long lines. Lines in any other format are passed through unchanged.
+    """
 
     def __init__(self, longest: int) -> None:
         self._longest = longest
-        self._parts: dict[str, list[bytes]] = {}  # of lines that are not complete, by stream
+        self._parts: dict[str, list[bytes]] = {}  # fragments of incomplete lines, by stream
 
     def line(self, raw: bytes) -> bytes | None:
-        """The line that ends with ``raw``; None if more of it follows."""
+        """Consume one raw line and return the original line that it completes, or None if more fragments follow."""
         if raw.startswith(_DOCKER):
             try:
                 record = orjson.loads(raw)
                 stream, text = str(record.get("stream")), str(record["log"]).encode()
             except (ValueError, KeyError):
                 return raw
-            ends = text.endswith(b"\n")
-        elif found := _CRI.match(raw):
-            stream, text, ends = found[1].decode(), raw[found.end() :], found[2] == b"F"
-            text = text if ends else text.rstrip(b"\n")
+            is_complete = text.endswith(b"\n")
+        elif match := _CRI.match(raw):
+            stream, text, is_complete = match[1].decode(), raw[match.end() :], match[2] == b"F"
+            text = text if is_complete else text.rstrip(b"\n")
         else:
             return raw
         parts = self._parts.setdefault(stream, [])
         parts.append(text)
-        if not ends and sum(map(len, parts)) < self._longest:
+        if not is_complete and sum(map(len, parts)) < self._longest:
             return None
         del self._parts[stream]
         return b"".join(parts)
 
 
 class AuditLog:
-    """The answered requests in audit logs, in the order of time.
+    """Iterates over the completed requests in audit logs, in chronological order.
 
-    Each name is a file, which may be compressed, or ``-`` for standard input. Text before an entry, as syslog adds it,
-    is ignored, and so is what runtimes of containers add. Lines without an entry are skipped: ``damaged`` counts them,
-    and ``damage`` names the first ones with their cause.
+    Each name is a file, which may be compressed, or ``-`` for standard input. Prefixes added by syslog or by a
+    container runtime are ignored. Lines without an entry are skipped: ``damaged`` counts them, and ``damage`` lists the
+    first few with the cause.
     """
 
     def __init__(self, names: Sequence[str]) -> None:
@@ -86,11 +89,12 @@ class AuditLog:
         self.damage: list[str] = []
 
     def __iter__(self) -> Iterator[Access]:
-        """Raises Unreadable."""
+        """Merge the requests of all logs by time. Raises UnreadableLog if a log cannot be opened."""
         logs = [self._accesses(name) for name in self._names]
         return logs[0] if len(logs) == 1 else heapq.merge(*logs)
 
     def _accesses(self, name: str) -> Iterator[Access]:
+        """Yield the completed requests in one log, skipping damaged lines."""
         with _opened(name) as file:
             number, container = 0, ContainerLog(_LONGEST)
             try:
@@ -103,16 +107,19 @@ class AuditLog:
                         while line and not line.endswith(b"\n"):
                             line = file.readline(_LONGEST)
                         continue
-                    whole = container.line(line)
-                    if whole is not None and (access := self._parsed(name, number, whole)) is not None:
+                    full_line = container.line(line)
+                    if full_line is not None and (access := self._parsed(name, number, full_line)) is not None:
                         yield access
             except _DAMAGE as error:
                 self._skip(name, number, f"the rest cannot be read ({error})")
 
     def _parsed(self, name: str, number: int, line: bytes) -> Access | None:
+        """Parse line ``number`` of the log ``name``. Returns None for a request entry, a blank line or a damaged
+        line.
+        """
         start = line.find(b"{")
         if line.find(_OF_A_REQUEST, start, start + _START) > 0 and line.endswith(b"}\n"):
-            self.entries += 1  # parsing it would take half of the time, and its response says the same and more
+            self.entries += 1  # parsing request entries would double the time, and the response has the same data
             return None
         if start < 0:
             if line.strip():
@@ -129,64 +136,68 @@ class AuditLog:
             return access
         return None
 
-    def _skip(self, name: str, number: int, why: str) -> None:
+    def _skip(self, name: str, number: int, reason: str) -> None:
+        """Count a damaged line, and keep its location and cause if it is one of the first."""
         self.damaged += 1
         if len(self.damage) < _NAMED:
-            self.damage.append(f"{'standard input' if name == '-' else name}:{number}: {why}")
+            self.damage.append(f"{'standard input' if name == '-' else name}:{number}: {reason}")
 
 
 @contextmanager
 def _opened(name: str) -> Iterator[IO[bytes]]:
-    """Open a log, and decompress it if necessary. Raises Unreadable."""
+    """Open a log, decompressing it if necessary. Raises UnreadableLog if it cannot be read or has an unsupported
+    format.
+    """
     try:
         raw: Any = sys.stdin.buffer if name == "-" else open(name, "rb", buffering=0)  # noqa: SIM115 - closed below
         with io.BufferedReader(raw, _BLOCK) as file:
             head = file.peek(6)
-            if why := next((why for magic, why in _UNREADABLE.items() if head.startswith(magic)), ""):
-                raise Unreadable(f"{name}: {why}")
-            decompressed = next((each for magic, each in _COMPRESSED.items() if head.startswith(magic)), None)
-            yield file if decompressed is None else io.BufferedReader(decompressed(file), _BLOCK)
+            if reason := next((reason for magic, reason in _UNREADABLE.items() if head.startswith(magic)), ""):
+                raise Unreadable(f"{name}: {reason}")
+            decompress = next((opener for magic, opener in _COMPRESSED.items() if head.startswith(magic)), None)
+            yield file if decompress is None else io.BufferedReader(decompress(file), _BLOCK)
     except OSError as error:
         raise Unreadable(f"{name}: {error.strerror}") from None
 
 
-def last_requests(logs: Iterable[Path], path: str, most_bytes: int = sys.maxsize) -> Iterator[Access]:
-    """The answered requests at ``path``, newest first. See `Access.is_at`; an empty path means all requests.
+def last_requests(logs: Iterable[Path], path: str, max_bytes: int = sys.maxsize) -> Iterator[Access]:
+    """Yield the completed requests for ``path`` (see `Access.matches_path`), newest first. An empty path matches all.
 
-    ``logs`` are uncompressed files, the newest first. They are read from their end, and only as far as the caller
-    iterates, but at most about ``most_bytes``. This blocks: call it in a thread.
+    ``logs`` are uncompressed files, newest first. They are read backwards, only as far as the caller iterates, and up
+    to about ``max_bytes``. This blocks, so call it in a thread.
     """
     text = _in_each_entry(path)
     for log in logs:
-        if most_bytes <= 0:
+        if max_bytes <= 0:
             return
-        for line in _backwards(log, text, most_bytes):
+        for line in _backwards(log, text, max_bytes):
             try:
                 access = parse(orjson.loads(line[line.find(b"{") :]))
             except _NO_ENTRY:
                 continue
             if access is not None and (not path or access.is_at(path)):
                 yield access
-        most_bytes -= log.stat().st_size
+        max_bytes -= log.stat().st_size
 
 
 def _in_each_entry(path: str) -> bytes:
-    """What the entries of all requests at ``path`` contain, so that most others need not be parsed."""
+    """Return a substring of every entry for ``path``, so that most other entries can be skipped without parsing."""
     name = path.removesuffix("/").rpartition("/")[2]
     return orjson.dumps(name + "/")[1:-1] if path.endswith("/") else orjson.dumps(name)[1:] if name else b""
 
 
-def _backwards(log: Path, text: bytes, most_bytes: int) -> Iterator[bytes]:
-    """The lines that contain ``text``, the last one first. Raises OSError."""
+def _backwards(log: Path, text: bytes, max_bytes: int) -> Iterator[bytes]:
+    """Yield the lines that contain ``text`` in the last ``max_bytes`` of a file, last line first. Raises OSError."""
     with log.open("rb") as file:
         end, rest = file.seek(0, io.SEEK_END), b""
-        last = max(0, end - most_bytes)
+        last = max(0, end - max_bytes)
         while end > last:
             start = max(0, end - _BLOCK)
             file.seek(start)
             block = file.read(end - start) + rest
             end = start
-            first = block.find(b"\n") + 1 if start else 0  # the line before that begins in an earlier block
+            # the text before this belongs to a line from an earlier block
+            first = block.find(b"\n") + 1 if start else 0
             if start and not first:
                 rest = block
                 continue

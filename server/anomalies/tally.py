@@ -1,4 +1,4 @@
-"""Counts the requests that the server answers, until the detector processes them."""
+"""Buffers counts of completed requests until the anomaly detector processes them."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _OTHER, _READ, _LOGIN, _REFUSED = range(4)
 
 
 class Tally:
-    """Equal requests are counted together, because ``note`` is called for every request, and must be fast.
+    """Counts completed requests. Identical requests share a counter, because ``record`` runs for every request.
 
-    ``missed`` is the number of requests for which there was no room.
+    ``missed`` is the number of requests that were dropped because the buffer was full.
     """
 
     def __init__(self) -> None:
@@ -29,7 +29,7 @@ class Tally:
         self._details: dict[tuple[int, str, str, str, int], tuple[TokenEntry | None, Namespace, Mount | None]] = {}
 
     def note(self, record: Record) -> None:
-        """Count a request after it was answered."""
+        """Count a completed request, classified as a read, a login, a denial or other."""
         incoming, token, response = record.incoming, record.token, record.response
         result = _OTHER
         if response is None:
@@ -49,7 +49,7 @@ class Tally:
             self.missed += 1
 
     def take(self, now: float) -> Iterator[tuple[Access, int]]:
-        """All requests since the last call, each with how often it was sent. ``now`` becomes their time."""
+        """Yield and reset the count of each distinct request since the last call. ``now`` is used as their time."""
         counts, self._counts = self._counts, {}
         details, self._details = self._details, {}
         for key, count in counts.items():

@@ -1,7 +1,7 @@
-"""Finds unusual requests while the server answers them: as lines in its log, as a metric, and in ``sys/anomalies``.
+"""Detects anomalies in live traffic and reports them in the server log, as a metric, and in ``sys/anomalies``.
 
-This runs beside the requests, in short steps. What is known about clients is stored every hour and when the server is
-sealed.
+Detection runs in a background task that yields to requests frequently. Client baselines are stored every hour and when
+the server is sealed.
 """
 
 from __future__ import annotations
@@ -29,14 +29,17 @@ from .tally import Tally
 _log = logging.getLogger("caveau.server.anomalies")
 
 _KEYS: Final = "core/anomalies/"
-PAUSE: Final = 5.0  # seconds; the longer, the more equal requests are processed together
+PAUSE: Final = 5.0  # a longer interval batches more identical requests
 _STORE_SECONDS: Final = 3600.0
 _SAVE_SECONDS: Final = 1.0  # sealing waits for this
 _MOST_RECENT: Final = 1000
 
 
 class Watcher:
-    """``tally`` gets the requests. ``recent`` has the last findings. ``on_finding`` is called for each of them."""
+    """Runs the anomaly detector in the background.
+
+    Requests are counted in ``tally``. ``recent`` holds the latest findings, and ``on_finding`` is called for each one.
+    """
 
     def __init__(
         self, limits: AnomalyDetectionConfig, clock: Clock, metrics: Metrics, on_finding: Callable[[Finding], None]
@@ -46,19 +49,21 @@ class Watcher:
         self.recent: deque[Finding] = deque(maxlen=_MOST_RECENT)
         self._limits, self._clock, self._metrics = limits, clock, metrics
         self._detector = Detector(limits)
-        self._elsewhere: list[tuple[Access, int]] = []  # requests that worker processes have answered
+        self._elsewhere: list[tuple[Access, int]] = []  # requests that worker processes handled
         self._unsaved = False  # whether there were requests since the last ``_save``
-        self._store: Store | None = None  # where to keep what is known; None if this node does not write
+        self._store: Store | None = None  # where baselines are saved; None if this node does not write
         self._task: asyncio.Task[None] | None = None
-        self.loaded = asyncio.Event()  # set when everything that was known before is known again
+        self.loaded = asyncio.Event()  # set when the stored baselines have been loaded
         metrics.counts("anomalies", lambda: (value("audit.anomaly_missed_requests", self.tally.missed),))
 
     def begin(self, store: Store, *, active: bool) -> None:
-        """Start to process requests. A node that was started or becomes the ``active`` one continues with what is
-        stored."""
+        """Start the background task. Stored baselines are loaded on the first start, and whenever the node becomes
+        active.
+        """
         self._task = asyncio.create_task(self._run(store, active), name="anomalies")
 
     async def end(self) -> None:
+        """Stop the background task, and save the baselines if this is the active node."""
         task, self._task = self._task, None
         await tasks.end(task)
         if self._store is not None:
@@ -66,6 +71,9 @@ class Watcher:
             self._store = None
 
     async def _run(self, store: Store, active: bool) -> None:
+        """Load the baselines, then process requests periodically. The active node also saves the baselines every
+        hour.
+        """
         if active or not self.loaded.is_set():
             await self._load(store)
         if active:
@@ -83,34 +91,36 @@ class Watcher:
                 _log.exception("looking for unusual requests failed; it goes on")
 
     def add(self, counted: Iterable[tuple[Access, int]]) -> None:
-        """Process requests that a worker process has answered."""
+        """Queue the request counts that a worker process reported."""
         self._elsewhere += counted
 
     async def process(self) -> None:
-        now, slices = self._clock.time(), Slices()
+        """End the detector's period if it is over and report its findings, then feed it the queued requests."""
+        now, yielder = self._clock.time(), Slices()
         if self._detector.is_over(now):
-            for found in self._detector.end_period():
-                for finding in found:
+            for findings in self._detector.end_period():
+                for finding in findings:
                     self._tell(finding)
-                await slices.next()
-        elsewhere, self._elsewhere = self._elsewhere, []
-        for counted in (self.tally.take(now), elsewhere):
+                await yielder.next()
+        worker_counts, self._elsewhere = self._elsewhere, []
+        for counted in (self.tally.take(now), worker_counts):
             for access, count in counted:
                 self._detector.see(access, count)
                 self._unsaved = True
-                await slices.next()
+                await yielder.next()
 
     def _tell(self, finding: Finding) -> None:
+        """Report a finding in ``recent``, the metrics and the log, and pass it to ``on_finding``."""
         self.recent.append(finding)
         self._metrics.count("audit.anomaly", kind=finding.kind)
-        shown = {name: text for name, text in finding.shown().items() if text and name not in ("time", "reason")}
-        _log.warning("unusual: %s", finding.reason, extra=values(**shown))
+        fields = {name: text for name, text in finding.shown().items() if text and name not in ("time", "reason")}
+        _log.warning("unusual: %s", finding.reason, extra=values(**fields))
         self._on_finding(finding)
 
-    # What is known
+    # Baseline storage
 
     async def _load(self, store: Store) -> None:
-        """Continue with what this node or another one has stored."""
+        """Load the baselines that this node or another one stored. If that fails, they are learned again."""
         try:
             chunks = [await store.get(_KEYS + name) for name in await store.list(_KEYS)]
             detector = Detector(self._limits)
@@ -124,14 +134,16 @@ class Watcher:
             self._detector = detector
 
     async def _save(self, store: Store) -> None:
-        async def keep(txn: Transaction) -> None:
-            before = set(await txn.list(_KEYS))
+        """Replace the stored baselines if they changed. A timeout or storage error is only logged."""
+
+        async def write_chunks(txn: Transaction) -> None:
+            stale_names = set(await txn.list(_KEYS))
             for number, chunk in enumerate(self._detector.state()):
                 name = f"{number:04}"
                 txn.put(_KEYS + name, orjson.dumps(chunk))
-                before.discard(name)
+                stale_names.discard(name)
                 await asyncio.sleep(0)
-            for name in before:
+            for name in stale_names:
                 txn.delete(_KEYS + name)
 
         if not self._unsaved:
@@ -139,6 +151,6 @@ class Watcher:
         self._unsaved = False
         try:
             async with asyncio.timeout(_SAVE_SECONDS):
-                await store.run(keep)
+                await store.run(write_chunks)
         except (CaveauError, TimeoutError) as error:  # for example, this node is no longer the active one
             _log.info("what is known about clients was not stored: %s", str(error) or "it took too long")

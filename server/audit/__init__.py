@@ -1,8 +1,8 @@
 """The audit log, which records all requests and responses.
 
-`broker` is the entry point. Its `devices` each have a `channel`, which writes entries in groups. `record` collects data
-about one request, `entry` formats it as JSON, and `hashing` hashes values. The devices are `file`, `socket`, `syslog`
-and `http`.
+`broker` is the entry point. Each of its `devices` has a `channel`, which writes entries in groups. `record` collects
+the data of one request, `entry` formats it as JSON, and `hashing` hashes sensitive values. The device types are `file`,
+`socket`, `syslog` and `http`.
 """
 
 from .broker import AuditFailed, Broker

@@ -19,45 +19,51 @@ AGAIN: Final = frozenset({408, 425, 429, 500, 502, 503, 504})
 """Status codes after which a request can be retried."""
 _ACTION: Final = b'{"create":{"_id":"%b"}}\n{"@timestamp":%b,"event":%b%b'
 """Data streams only support this action, and require this field."""
-_THERE: Final = 409  # the document exists already: it was sent again because an answer was lost
+_THERE: Final = 409  # the document already exists: it was sent again because a response was lost
 _NO_TEXT: Final = orjson.dumps({"original": "", "reason": ""})
 _TIME: Final = re.compile(rb'\{"time":("[^"]+")')
 _LONGEST_REASON: Final = 1000
 
 
 class Refused(OSError):
-    """The collector rejects an entry permanently."""
+    """The collector permanently rejected an entry, so retrying is pointless."""
 
 
 class Lines:
-    """Lines that the collector accepts or rejects as a whole. ``left`` has the entries that it has not accepted yet."""
+    """A batch of JSON lines that the collector accepts or rejects as a whole. ``pending`` holds the unaccepted
+    entries.
+    """
 
     def __init__(self, entries: Sequence[bytes]) -> None:
         self.left = entries
 
     def body(self) -> bytes:
+        """Return the HTTP request body for the pending entries."""
         return b"".join(self.left)
 
-    def accepted(self, answer: bytes) -> str:
-        """Process the answer to a request, and update ``left``. Returns the reason if the rest must be sent later, else
-        an empty string. Raises Refused."""
+    def accepted(self, response: bytes) -> str:
+        """Process the body of a 2xx response, and remove the accepted entries from ``pending``.
+
+        Returns the reason if the remaining entries must be retried after a backoff, and otherwise an empty string.
+        Raises EntryRejected if an entry can never be delivered.
+        """
         self.left = ()
         return ""
 
 
 class Events(Lines):
-    """The format of Splunk's HTTP event collector."""
+    """A batch in the format of Splunk's HTTP Event Collector."""
 
     def body(self) -> bytes:
         return b"".join([b'{"source":"caveau","sourcetype":"_json","event":%b}\n' % entry[:-1] for entry in self.left])
 
 
 class Documents(Lines):
-    """The format of the bulk API of Elasticsearch and OpenSearch, which can reject single documents of a batch.
+    """A batch for the bulk API of Elasticsearch and OpenSearch, which can reject individual documents.
 
-    A document is rejected permanently if its fields do not fit the index, for example text in a numeric field. It is
-    then sent again as a single text in ``event.original``, with the reason in ``event.reason``. Every document has
-    these two fields, so that they exist in each index before it reaches its maximum number of fields.
+    A document is rejected permanently if its fields do not match the index mapping, for example text in a numeric
+    field. It is then resent as one string in ``event.original``, with the reason in ``event.reason``. Every document
+    has these two fields, so that they exist in each index before it reaches its field limit.
     """
 
     def __init__(self, entries: Sequence[bytes]) -> None:
@@ -67,21 +73,21 @@ class Documents(Lines):
     def body(self) -> bytes:
         return b"".join([_action(entry, self._misfits.get(entry)) for entry in self.left])
 
-    def accepted(self, answer: bytes) -> str:
-        busy, left = "", []
-        for entry, result in zip(self.left, _results(answer, len(self.left)), strict=True):
+    def accepted(self, response: bytes) -> str:
+        retry_reason, pending = "", []
+        for entry, result in zip(self.left, _results(response, len(self.left)), strict=True):
             if result.status < 300 or result.status == _THERE:
                 continue
-            left.append(entry)
+            pending.append(entry)
             if result.status in AGAIN:
-                busy = f"the collector answers {result.status} for some entries"
+                retry_reason = f"the collector answers {result.status} for some entries"
             elif entry not in self._misfits:
                 self._misfits[entry] = result.reason
             else:
                 _log.error("the collector rejects an audit entry even as text: %s: %s", result.kind, result.reason)
                 raise Refused(f"the collector rejects an entry: {result.kind or result.status}")
-        self.left = left
-        return busy
+        self.left = pending
+        return retry_reason
 
 
 class _Result(NamedTuple):
@@ -92,13 +98,13 @@ class _Result(NamedTuple):
     reason: str = ""
 
 
-def _results(answer: bytes, count: int) -> list[_Result]:
-    """The results for all documents of a request. Raises Refused if the answer does not contain them."""
+def _results(response: bytes, count: int) -> list[_Result]:
+    """Parse a bulk API response into ``count`` per-document results. Raises EntryRejected if they are missing."""
     try:
-        said: Any = orjson.loads(answer)
-        if said.get("errors") is not True:
+        parsed: Any = orjson.loads(response)
+        if parsed.get("errors") is not True:
             return [_Result(200)] * count
-        results = [_result(each) for item in said["items"] for each in item.values()]
+        results = [_result(outcome) for item in parsed["items"] for outcome in item.values()]
         if len(results) == count:
             return results
     except (AttributeError, KeyError, TypeError, ValueError):
@@ -107,17 +113,20 @@ def _results(answer: bytes, count: int) -> list[_Result]:
 
 
 def _result(item: dict[str, Any]) -> _Result:
+    """Extract the status and the error from one item of a bulk API response."""
     error = item.get("error") or {}
-    reasons = [str(each["reason"]) for each in (error, error.get("caused_by") or {}) if each.get("reason")]
+    reasons = [str(cause["reason"]) for cause in (error, error.get("caused_by") or {}) if cause.get("reason")]
     return _Result(item["status"], str(error.get("type", "")), ": ".join(reasons)[:_LONGEST_REASON])
 
 
-def _action(entry: bytes, misfit: str | None) -> bytes:
-    """The lines that create a document. ``misfit`` is the reason to send the entry as text, else None."""
-    id_ = hashlib.blake2b(entry, digest_size=16).hexdigest().encode()
-    found = _TIME.match(entry)
-    when = found[1] if found else orjson.dumps(rfc3339(time.time()))
-    if misfit is None:
-        return _ACTION % (id_, when, _NO_TEXT, b"," + entry[1:])
-    text = {"original": entry.decode("utf-8", "replace").rstrip("\n"), "reason": misfit}
-    return _ACTION % (id_, when, orjson.dumps(text), b"}\n")
+def _action(entry: bytes, rejection: str | None) -> bytes:
+    """Return the bulk API lines that create a document. If ``rejection`` is set, the entry is sent as text with that
+    reason.
+    """
+    document_id = hashlib.blake2b(entry, digest_size=16).hexdigest().encode()
+    match = _TIME.match(entry)
+    timestamp = match[1] if match else orjson.dumps(rfc3339(time.time()))
+    if rejection is None:
+        return _ACTION % (document_id, timestamp, _NO_TEXT, b"," + entry[1:])
+    text = {"original": entry.decode("utf-8", "replace").rstrip("\n"), "reason": rejection}
+    return _ACTION % (document_id, timestamp, orjson.dumps(text), b"}\n")

@@ -1,7 +1,7 @@
-"""Enforces that at least one audit device records each request.
+"""Ensures that at least one audit device records each request.
 
-A request is answered as soon as one device has recorded its entries. The others get the entries too, but requests do
-not wait for them. A slow device may lose entries, which is counted and logged.
+The response is sent as soon as one device has recorded the request's entries. The other devices receive the entries
+too, but requests do not wait for them. A slow device may lose entries, which is counted and logged.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
 
 FAILURES = "audit.log_request_failure", "audit.log_response_failure"
-"""Counters of requests that failed because no device recorded them, or their responses."""
-_GATHERED = 32  # requests whose entries are written without waiting for more
+"""The counters of requests that failed because no device recorded the request or its response."""
+_GATHERED = 32  # a batch of this many requests is written without waiting for more
 
 
 class AuditFailed(CaveauError):
@@ -39,29 +39,30 @@ class AuditFailed(CaveauError):
 
 
 class Turn:
-    """Requests that have arrived at about the same time, and whose entries are written together."""
+    """Requests that finished at about the same time, and whose audit entries are written together."""
 
     __slots__ = ("answered", "asked", "began", "records")
 
     def __init__(self) -> None:
         self.records: list[tuple[Record, asyncio.Future[None]]] = []
-        self.began = 0.0  # perf_counter when the entries were written, until the time is observed
-        self.asked = self.answered = 0  # number of entries for requests, and for responses
+        self.began = 0.0  # perf_counter at the start of the write; reset once the duration is observed
+        self.asked = self.answered = 0  # number of request entries and of response entries
 
     def observe(self, requests: Timing, responses: Timing) -> None:
-        spent, self.began = perf_counter() - self.began, 0.0
-        requests.observe_equal(spent, self.asked)
-        responses.observe_equal(spent, self.answered)
+        """Record the time since the write began in the latency metrics, once for each entry."""
+        elapsed, self.began = perf_counter() - self.began, 0.0
+        requests.observe_equal(elapsed, self.asked)
+        responses.observe_equal(elapsed, self.answered)
 
 
 class Broker(Devices):
     """Records the requests to an unsealed server. Without devices, requests skip the broker."""
 
     elsewhere: tuple[type[Exception], ...] = ()
-    """After these exceptions, another process answers the request, and records it on the same devices."""
+    """Exceptions after which another process handles the request, and audits it on the same devices."""
 
     def __init__(
-        self, config: ServerConfig, clock: Clock, metrics: Metrics, on_answered: Callable[[Record], None] | None
+        self, config: ServerConfig, clock: Clock, metrics: Metrics, on_completed: Callable[[Record], None] | None
     ) -> None:
         super().__init__(config, clock, metrics)
         self._requests = metrics.timing("audit.log_request")
@@ -69,18 +70,21 @@ class Broker(Devices):
         self._failures = [metrics.counter(name) for name in FAILURES]  # 0 at first, so that the first one is noticed
         self._turn: Turn | None = None
         self._loop: asyncio.AbstractEventLoop
-        self.on_answered = on_answered
+        self.on_answered = on_completed
         """Called for each recorded request, after its response entry was passed to the devices. Must not fail."""
         self.closed = True  # nothing is recorded any more, so requests that require it fail
 
     async def record(
         self, handle: Callable[[Incoming], Awaitable[Response]], tenant: Tenant, incoming: Incoming
     ) -> Response:
-        """Call ``handle``, and return its response after it is recorded. Also raises AuditFailed."""
+        """Call ``handle``, and return its response or raise its error only after that has been audited.
+
+        Raises AuditFailed if no device could record the request.
+        """
         incoming.outcome.audit = record = Record(self, incoming, tenant, incoming.op, tenant.namespace)
         try:
             record.response = response = await handle(incoming)
-        except (AuditFailed, Conflict):  # after a conflict, the request that has made this one runs again
+        except (AuditFailed, Conflict):  # after a conflict, the parent request is retried
             raise
         except self.elsewhere:
             raise
@@ -98,22 +102,25 @@ class Broker(Devices):
         return response
 
     async def recorded(self, record: Record) -> None:
-        """Wait until the entries that a request needs are recorded. Raises AuditFailed, and Sealed if the devices were
-        closed meanwhile, except for the request that sealed the server."""
+        """Queue the record's outstanding entries, and wait until at least one device has written them.
+
+        Raises AuditFailed if all devices fail. Raises Sealed if the devices were closed in the meantime, unless the
+        request has already failed or is the one that sealed the server.
+        """
         record.lines = None  # an earlier call may have been cancelled before they were used
-        if record.is_large():  # hashing its values takes long
+        if record.is_large():  # hashing its values would block the event loop
             record.place()
             record.lines = await asyncio.to_thread(self._format, record, self._now())
         if self.closed:
             if record.error is not None or record.incoming.path == "sys/seal":
                 return
             raise Sealed
-        turn = self.turn()
+        batch = self.turn()
         waiter: asyncio.Future[None] = self._loop.create_future()
-        turn.records.append((record, waiter))
+        batch.records.append((record, waiter))
         await waiter
-        if turn.began:  # the first request that continues
-            turn.observe(self._requests, self._responses)
+        if batch.began:  # only the first request of the batch to resume observes the duration
+            batch.observe(self._requests, self._responses)
         try:
             while waiting := _waiting(record.asked) or (record.answered != record.asked and _waiting(record.answered)):
                 waiter = self._loop.create_future()
@@ -125,54 +132,61 @@ class Broker(Devices):
             raise
 
     def passed_on(self, tenant: Tenant, incoming: Incoming) -> None:
-        """Record a request that another node answers. Nothing waits for this, because that node records it too."""
+        """Audit a request that is forwarded to another node. Nothing waits for the write, because that node audits it
+        too.
+        """
         Record(self, incoming, tenant, incoming.op, tenant.namespace).broken_off()
 
-    def relayed(self, path: str, salt: str, entries: bytes, recorded: Callable[[str], None]) -> None:
-        """Write entries from another process of this server to a device. Then ``recorded`` is called with the reason if
-        that fails, else with an empty string."""
+    def relayed(self, path: str, salt: str, entries: bytes, on_written: Callable[[str], None]) -> None:
+        """Write entries that a worker process formatted to the device at ``path``.
+
+        ``on_written`` is then called with the error message, or with an empty string on success.
+        """
         device = self.devices.get(path)
         if device is None or device.entry.salt != salt:  # another device may have this path now
-            recorded("it was disabled")
+            on_written("it was disabled")
             return
         group = device.channel.post(entries, b"", counts=False)  # the other process counts them
         device.channel.start(may_wait=self._has_one_device)
         if group.done:
-            recorded(group.error)
+            on_written(group.error)
         else:
             waiter: asyncio.Future[None] = self._loop.create_future()
-            waiter.add_done_callback(lambda _: recorded(group.error))
+            waiter.add_done_callback(lambda _: on_written(group.error))
             group.waiters.append(waiter)
 
     def turn(self) -> Turn:
-        """The turn whose entries are written next."""
+        """Return the batch that is written next, creating and scheduling it if there is none."""
         if self._turn is None:
             self._turn = Turn()
             self._loop.call_soon(self._gather, 1)
         return self._turn
 
-    def _gather(self, before: int) -> None:
-        """End the turn, unless further requests have joined it since it had ``before`` of them.
+    def _gather(self, previous_size: int) -> None:
+        """Flush the batch, unless it has grown beyond ``previous_size``: then check again in the next loop iteration.
 
-        Otherwise busy clients stay in several small groups, each at another step, and get a tenth fewer answers.
+        Without this delay, busy clients stay split into several small batches, and throughput drops by about 10%.
         """
-        if self._turn is not None and before < len(self._turn.records) < _GATHERED:
+        if self._turn is not None and previous_size < len(self._turn.records) < _GATHERED:
             self._loop.call_soon(self._gather, len(self._turn.records))
         else:
             self._end_turn()
 
     def _end_turn(self) -> None:
-        """Write the entries of its requests. This takes half the time of writing them between the requests."""
-        if (turn := self._turn) is None:
+        """Format and write the entries of the current batch, and resume each request once its entries are written.
+
+        This takes half as long as writing the entries of each request separately.
+        """
+        if (batch := self._turn) is None:
             return
         self._turn = None
-        turn.began = perf_counter()
+        batch.began = perf_counter()
         now = self._now()
-        for record, waiter in turn.records:
+        for record, waiter in batch.records:
             try:
-                turn.asked += record.asked is None
+                batch.asked += record.asked is None
                 self.post(record, now)
-                turn.answered += record.answered is not None
+                batch.answered += record.answered is not None
             except Exception as error:
                 if not waiter.done():
                     waiter.set_exception(error)
@@ -181,66 +195,75 @@ class Broker(Devices):
                     self.post(record, now)
         for device in self.devices.values():
             device.channel.start(may_wait=self._has_one_device)
-        for record, waiter in turn.records:
-            waits = False
+        for record, waiter in batch.records:
+            must_wait = False
             for group in record.answered or record.asked or ():
                 if not group.done:
                     group.waiters.append(waiter)
-                    waits = True
-            if not waits and not waiter.done():
+                    must_wait = True
+            if not must_wait and not waiter.done():
                 waiter.set_result(None)
             if record.answered is not None and self.on_answered is not None:
                 self.on_answered(record)
 
     @property
     def _has_one_device(self) -> bool:
-        """Whether requests have to wait for the device anyway. With several, none of them may hold up the others."""
+        """Whether requests must wait for the only device anyway. With several devices, none may block the others."""
         return len(self.devices) == 1
 
     def _now(self) -> bytes:
+        """Return the current time as RFC 3339 bytes."""
         return rfc3339(self._clock.time()).encode()
 
     def _format(self, record: Record, now: bytes) -> dict[object, Entries]:
-        return {each.formatter: each.formatter.entries(record, now) for each in tuple(self.devices.values())}
+        """Format the record's entries for each device, keyed by the device's formatter."""
+        return {device.formatter: device.formatter.entries(record, now) for device in tuple(self.devices.values())}
 
     def post(self, record: Record, now: bytes = b"") -> None:
-        """Pass the entries that are due to all devices that record them."""
+        """Queue the record's outstanding entries on every device whose filter accepts them, without waiting for the
+        write.
+        """
         record.place()
-        asked, answered = [], []
+        request_groups, response_groups = [], []
         for device in self.devices.values():
             formatted = record.lines and record.lines.get(device.formatter)
             request, response = formatted or device.formatter.entries(record, now or self._now())
             if request or response:
                 group = device.channel.post(request, response)
                 if request:
-                    asked.append(group)
+                    request_groups.append(group)
                 if response:
-                    answered.append(group)
+                    response_groups.append(group)
         record.lines = None
         if record.asked is None:
-            record.asked = asked
+            record.asked = request_groups
         if record.ended:
-            record.answered = answered
+            record.answered = response_groups
 
     async def open(self, store: Store, *, active: bool) -> None:
-        """Activate the stored devices and those in the configuration, even if they do not work now. Raises AuditFailed
-        if none can be created."""
+        """Activate the stored devices and those in the configuration, even if they are currently failing.
+
+        Raises AuditFailed if there are devices but none of them can be created.
+        """
         self._loop = asyncio.get_running_loop()
         self.closed = False
         await self.follow(store, active=active)
-        if self.devices and all(isinstance(each.channel.device, Unusable) for each in self.devices.values()):
-            raise AuditFailed("; ".join(f"audit device {path}: {why}" for path, why in self.failures().items()))
+        if self.devices and all(isinstance(device.channel.device, Unusable) for device in self.devices.values()):
+            raise AuditFailed("; ".join(f"audit device {path}: {reason}" for path, reason in self.failures().items()))
 
     async def close(self) -> None:
+        """Flush the pending entries and close all devices."""
         self.closed = True
         self._end_turn()
         devices, self.devices = self.devices, {}
-        await asyncio.gather(*(each.channel.close() for each in devices.values()))
+        await asyncio.gather(*(device.channel.close() for device in devices.values()))
 
 
 def _waiting(groups: Sequence[Group] | None) -> list[Group]:
-    """The groups that are still being written; empty if one of them has succeeded. Raises AuditFailed if all have
-    failed."""
+    """Return the groups that are still being written, or an empty list if one of them has succeeded.
+
+    Raises AuditFailed if all of them have failed.
+    """
     waiting: list[Group] = []
     if not groups:
         return waiting

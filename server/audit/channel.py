@@ -1,7 +1,7 @@
-"""Runs an audit device. Entries that arrive during a write form the next group.
+"""Queues and writes the entries of one audit device. Entries that arrive during a write form the next group.
 
-Each device has a thread, because a write may take long. But handing a group to a thread takes more processor time than
-writing it to a file, so the event loop does this itself while the disk is quick.
+Each device has a thread, because a write can block. However, handing a group to a thread costs more CPU time than
+writing it to a file, so the event loop writes directly as long as the disk is fast.
 """
 
 from __future__ import annotations
@@ -25,34 +25,37 @@ _log = logging.getLogger(__name__)
 LIMIT_SECONDS: Final = 4.0
 """How long a device may take to write a group. After that, requests that wait for it fail. A request waits for at most
 two groups."""
-_BACKLOG: Final = 32 << 20  # bytes that can wait for a slow device, if requests do not wait for it
+_BACKLOG: Final = 32 << 20  # bytes queued for a slow device that requests do not wait for
 _CLOSE_SECONDS: Final = 3.0
 
-_MOST_AT_ONCE: Final = 256 << 10  # bytes that the event loop writes; this takes 0.1 ms
+_MOST_AT_ONCE: Final = 256 << 10  # largest write on the event loop; it takes 0.1 ms
 _REST: Final = 300
-"""After the event loop has waited t seconds for a disk, only the thread writes for this number times t squared. So all
-requests may have to wait for 0.1 seconds every 3 seconds, but for a whole second only once in five minutes.
+"""After the event loop has blocked on a disk for t seconds, inline writes are suspended for this factor times t
+squared. All requests may thus stall for 0.1 seconds every 3 seconds, but for a whole second only once in five minutes.
 
-On an ext4 that gets 30 MB of entries a second, about three writes a minute wait, for up to 0.1 seconds. With a much
-longer rest, the thread would write most of the time there, and the server would answer a quarter fewer requests.
+On ext4 with 30 MB of entries per second, about three writes a minute block, for up to 0.1 seconds. With a much longer
+backoff, the thread would do most of the writing there, and throughput would drop by a quarter.
 """
 
 
 class Group:
-    """Entries that the device at ``path`` writes together. ``error`` is the reason if that failed, else empty."""
+    """Entries that the device at ``path`` writes together. ``error`` is the reason if the write failed, otherwise
+    empty.
+    """
 
     __slots__ = ("answered", "asked", "done", "entries", "error", "path", "size", "waiters")
 
     def __init__(self, path: str) -> None:
         self.path = path
         self.entries: list[bytes] = []
-        self.asked = self.answered = 0  # number of entries for requests, and for responses
+        self.asked = self.answered = 0  # number of request entries and of response entries
         self.size = 0
         self.waiters: list[asyncio.Future[None]] = []
         self.done = False
         self.error = ""
 
     def settle(self, error: str) -> None:
+        """Mark the group as done, with ``error`` as its result, and wake its waiters."""
         self.done, self.error = True, error
         for waiter in self.waiters:
             if not waiter.done():
@@ -61,8 +64,10 @@ class Group:
 
 
 class Channel:
-    """A device with its thread and its queue. All methods run on the event loop, except those in the section on the
-    thread."""
+    """An audit device with its queue and its writer thread.
+
+    Methods run on the event loop, except for those marked as running on the writer thread.
+    """
 
     def __init__(self, path: str, device: Device, metrics: Metrics) -> None:
         self.path = path
@@ -76,16 +81,19 @@ class Channel:
         self._filling: Group | None = None
         self._writing: Group | None = None
         self._hung = False
-        self._performing = 0  # number of calls of ``perform`` that the thread has not finished
-        self._rests_until = 0.0  # perf_counter until which only the thread writes
+        self._performing = 0  # unfinished calls of ``run_on_thread``
+        self._rests_until = 0.0  # perf_counter before which inline writes are suspended
         self._began = 0.0  # perf_counter when the device got the current group
         self._timer: asyncio.TimerHandle | None = None
         self._thread = threading.Thread(target=self._run, name=f"audit {path}", daemon=True)
         self._thread.start()
 
     def post(self, request: bytes, response: bytes, counts: bool = True) -> Group:
-        """Queue the entries of a request and its response for the next ``start``. One of them may be empty. The
-        returned group will have the result. ``counts``: whether the metrics include them."""
+        """Queue a request entry and a response entry, either of which may be empty, for the next ``flush``.
+
+        Returns the group that will hold the result. It has already failed if the device hangs or its queue is full.
+        ``counts`` selects whether the entries are included in the metrics.
+        """
         group = self._filling
         if group is None:
             if self._hung:
@@ -102,15 +110,18 @@ class Channel:
         group.size += len(request) + len(response)
         return group
 
-    def _refused(self, why: str, request: bytes, response: bytes) -> Group:
+    def _refused(self, reason: str, request: bytes, response: bytes) -> Group:
+        """Count the entries as lost, and return a group that has already failed with ``reason``."""
         self.lost += bool(request) + bool(response)
         group = Group(self.path)
-        group.settle(why)
+        group.settle(reason)
         return group
 
     def start(self, *, may_wait: bool = False) -> None:
-        """Write the queued entries, now or after the current group. ``may_wait``: the event loop may write them, and
-        would wait if the disk hangs."""
+        """Start writing the queued entries, now or after the current group.
+
+        If ``may_wait`` is true, the event loop may write them itself, at the risk of blocking if the disk hangs.
+        """
         group = self._filling
         if group is None or self._writing is not None:
             return
@@ -128,40 +139,40 @@ class Channel:
             send(group.entries, lambda error: self._finished(group, error, perf_counter() - self._began))
 
     def _write_at_once(self, group: Group) -> bool:
-        """Write a group on the event loop, unless it could take long. Returns whether it is written."""
+        """Try to write a group directly on the event loop, unless that could block. Returns whether it was written."""
         write: Callable[[Sequence[bytes]], bool] | None = getattr(self.device, "write_at_once", None)
         if write is None or self.failure or self._performing or group.size > _MOST_AT_ONCE:
             return False
-        began = perf_counter()
-        if began < self._rests_until:
+        started_at = perf_counter()
+        if started_at < self._rests_until:
             return False
-        slept = _times_slept()
+        switches_before = _times_slept()
         try:
             written = write(group.entries)
-        except Exception:  # the thread tries again, and reports the error
+        except Exception:  # the thread retries and reports the error
             written = False
-        spent = perf_counter() - began
-        if _times_slept() != slept:
-            self._rests_until = began + spent + _REST * spent**2
-            if spent > 1:
-                _log.warning("audit device %s: all requests had to wait %.1f seconds for a write", self.path, spent)
+        elapsed = perf_counter() - started_at
+        if _times_slept() != switches_before:
+            self._rests_until = started_at + elapsed + _REST * elapsed**2
+            if elapsed > 1:
+                _log.warning("audit device %s: all requests had to wait %.1f seconds for a write", self.path, elapsed)
         if written:
-            self._finished(group, "", spent)
+            self._finished(group, "", elapsed)
         return written
 
     def _check(self) -> None:
-        """Check the time limit. A single timer covers many groups."""
+        """Fail the current write if it has timed out, and otherwise rearm the timer. One timer serves many groups."""
         self._timer = None
         if self._writing is None or self._hung:
             return
-        left = self._began + LIMIT_SECONDS - perf_counter()
-        if left > 0:
-            self._timer = self._loop.call_later(left, self._check)
+        remaining = self._began + LIMIT_SECONDS - perf_counter()
+        if remaining > 0:
+            self._timer = self._loop.call_later(remaining, self._check)
         else:
             self._overdue()
 
     def _overdue(self) -> None:
-        """The device hangs. Requests no longer wait for it until it responds again."""
+        """Mark the device as hung and fail its pending groups. Requests do not wait for it until it responds again."""
         self._hung = True
         self.fail(f"it did not finish within {LIMIT_SECONDS:g} seconds")
         for group in (self._writing, self._filling):
@@ -170,10 +181,13 @@ class Channel:
                 group.settle(self.failure)
         self._filling = None
 
-    def _finished(self, group: Group, error: str, spent: float) -> None:
+    def _finished(self, group: Group, error: str, elapsed: float) -> None:
+        """Handle a completed write: update the metrics and the device's health, complete the group, and start the
+        next.
+        """
         self._writing, self._hung = None, False
-        self._requests.observe_equal(spent, group.asked)
-        self._responses.observe_equal(spent, group.answered)
+        self._requests.observe_equal(elapsed, group.asked)
+        self._responses.observe_equal(elapsed, group.answered)
         if error:
             self.fail(error)
         elif self.failure:
@@ -186,15 +200,16 @@ class Channel:
         if self._filling is not None:
             self.start()
 
-    def fail(self, why: str) -> None:
-        """Record that the device fails, until it works again."""
+    def fail(self, reason: str) -> None:
+        """Mark the device as failing until a write succeeds. Only the first failure is logged."""
         if not self.failure:
-            _log.error("audit device %s fails: %s", self.path, why)
-        self.failure = why
+            _log.error("audit device %s fails: %s", self.path, reason)
+        self.failure = reason
 
-    # Methods of the thread
+    # Methods that run on the writer thread
 
     def _run(self) -> None:
+        """Write the queued groups and run the queued callables until None is queued."""
         while (work := self._work.get()) is not None:
             if isinstance(work, Group):
                 self._write(work)
@@ -202,30 +217,34 @@ class Channel:
                 work()
 
     def _write(self, group: Group) -> None:
-        began = perf_counter()
+        """Write a group to the device, and report the result to the event loop."""
+        started_at = perf_counter()
         error = _attempt(lambda: self.device.write(group.entries))
-        self._tell(self._finished, group, error, perf_counter() - began)
+        self._tell(self._finished, group, error, perf_counter() - started_at)
 
     def _end(self) -> None:
         _attempt(self.device.close)
 
     def _tell(self, callback: Callable[..., None], *args: object) -> None:
+        """Schedule ``callback`` on the event loop from the writer thread."""
         try:
             self._loop.call_soon_threadsafe(callback, *args)
-        except RuntimeError:  # the loop has ended, so nothing waits for this
+        except RuntimeError:  # the loop is closed, so nothing is waiting
             return
 
     async def perform(self, work: Callable[[], None]) -> str:
-        """Run ``work`` on the device's thread, between two groups. Returns the reason if it failed."""
+        """Run ``work`` on the writer thread, between two groups. Returns the error message, or an empty string on
+        success.
+        """
         done: asyncio.Future[str] = self._loop.create_future()
 
-        def settle(error: str) -> None:
+        def complete(error: str) -> None:
             self._performing -= 1
             if not done.done():
                 done.set_result(error)
 
         self._performing += 1
-        self._work.put(lambda: self._tell(settle, _attempt(work)))
+        self._work.put(lambda: self._tell(complete, _attempt(work)))
         try:
             async with asyncio.timeout(LIMIT_SECONDS):
                 return await done
@@ -233,7 +252,7 @@ class Channel:
             return f"it did not finish within {LIMIT_SECONDS:g} seconds"
 
     async def close(self) -> None:
-        """Write the remaining entries, and end the thread. A device that hangs is abandoned with its thread."""
+        """Write the remaining entries and stop the thread. A hung device is abandoned together with its thread."""
         self.start()
         try:
             async with asyncio.timeout(_CLOSE_SECONDS):
@@ -251,15 +270,18 @@ class Channel:
 
 
 def _times_slept() -> int:
-    """How often this thread has waited, except for a processor: on a busy machine, every 200th write is interrupted.
-    Always 0 where the system does not count it."""
-    slept = 0
+    """Return how often this thread has blocked (voluntary context switches), or 0 on systems other than Linux.
+
+    Preemption is not counted, because on a busy machine it interrupts one write in 200.
+    """
+    switches = 0
     if sys.platform == "linux":
-        slept = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
-    return slept
+        switches = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
+    return switches
 
 
 def _attempt(work: Callable[[], None]) -> str:
+    """Call ``work``. Returns a description of the exception that it raised, or an empty string on success."""
     try:
         work()
     except OSError as error:

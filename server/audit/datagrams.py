@@ -23,17 +23,20 @@ _NAMES: Final = 100  # maximum length of the prefix of a part, in bytes
 
 
 class Connected(Device):
-    """What devices with a socket have in common."""
+    """Base class for audit devices that write to a socket."""
 
     _socket: socket.socket | None = None
 
-    def connect(self, ways: Iterable[tuple[int, int, Any]], seconds: float) -> None:
-        """Use the first of ``ways`` that works. Each is a family, a kind and an address. Raises OSError."""
+    def connect(self, endpoints: Iterable[tuple[int, int, Any]], timeout: float) -> None:
+        """Connect to the first of ``endpoints`` that works. Each is a tuple of address family, socket type and address.
+
+        Raises the first OSError if none of them works.
+        """
         errors = []
-        for family, kind, address in ways:
+        for family, kind, address in endpoints:
             self._socket = socket.socket(family, kind)
             try:
-                self._socket.settimeout(seconds)
+                self._socket.settimeout(timeout)
                 self._socket.connect(address)
                 return
             except OSError as error:
@@ -49,22 +52,25 @@ class Connected(Device):
 
 
 def message_bytes(options: Options) -> int:
-    """The maximum length of a datagram from the device's options; 0 for the system's limit."""
-    most = options.natural("message_bytes", 0)
-    if 0 < most < _SHORTEST:
+    """Read the ``message_bytes`` option: the maximum datagram length, or 0 for the system's limit."""
+    max_bytes = options.natural("message_bytes", 0)
+    if 0 < max_bytes < _SHORTEST:
         raise InvalidRequest(f"message_bytes must be at least {_SHORTEST}, or 0 for the system's limit")
-    return most
+    return max_bytes
 
 
-def send(transmit: Callable[[bytes], object], head: bytes, entry: bytes, end: bytes = b"", *, most: int = 0) -> None:
-    """Send an entry between ``head`` and ``end``, with ``transmit``. Datagrams have at most ``most`` bytes (0: only the
-    system's limit). Raises OSError."""
-    around = len(head) + len(end)
-    count = -(-len(entry) // (most - around - _NAMES)) if 0 < most < around + len(entry) else 1
+def send(transmit: Callable[[bytes], object], head: bytes, entry: bytes, suffix: bytes = b"", *, most: int = 0) -> None:
+    """Pass an entry to ``transmit``, between ``prefix`` and ``suffix``, splitting it into several datagrams if
+    necessary.
+
+    Each datagram has at most ``max_bytes`` bytes; with 0, only the system's limit applies. Raises OSError on failure.
+    """
+    overhead = len(head) + len(suffix)
+    count = -(-len(entry) // (most - overhead - _NAMES)) if 0 < most < overhead + len(entry) else 1
     while True:
         try:
             for text in _parts(entry, count):
-                transmit(head + text + end)
+                transmit(head + text + suffix)
             return
         except OSError as error:
             if error.errno != errno.EMSGSIZE or len(entry) < _SHORTEST * count:
@@ -73,6 +79,9 @@ def send(transmit: Callable[[bytes], object], head: bytes, entry: bytes, end: by
 
 
 def _parts(entry: bytes, count: int) -> Iterator[bytes]:
+    """Split an entry into ``count`` parts. If there are several, each is prefixed with its number and the entry's
+    digest.
+    """
     if count == 1:
         yield entry
         return
@@ -82,8 +91,8 @@ def _parts(entry: bytes, count: int) -> Iterator[bytes]:
         yield f"part {number:0{width}}/{count} of {digest}: ".encode() + entry[begin:end]
 
 
-def _cut(entry: bytes, place: int) -> int:
-    """The last position up to ``place`` that does not split a UTF-8 character."""
-    while 0 < place < len(entry) and entry[place] & 0xC0 == 0x80:
-        place -= 1
-    return place
+def _cut(entry: bytes, offset: int) -> int:
+    """Return the last offset up to ``offset`` that does not split a UTF-8 character."""
+    while 0 < offset < len(entry) and entry[offset] & 0xC0 == 0x80:
+        offset -= 1
+    return offset

@@ -9,17 +9,16 @@ from .options import Options
 
 
 class Device(Protocol):
-    """A destination for entries. Except for the factory, everything is called on the device's own thread, and may
-    block.
+    """A destination for audit entries. Its methods, but not its factory, run on the device's own thread and may block.
 
     On failure, a device raises OSError with a message that tells the operator what to do.
 
-    A device that usually writes without waiting can also have ``write_at_once(entries) -> bool``. It is like ``write``,
-    but called on the event loop, while the thread is idle. If it would have to wait for a disk or another program, it
-    returns False and records nothing.
+    A device that rarely blocks can also implement ``write_at_once(entries) -> bool``. It is like ``write``, but is
+    called on the event loop while the thread is idle. If it would block on a disk or another process, it returns False
+    and records nothing.
 
-    A device that never blocks can have ``send(entries, recorded)``, which is called on the event loop instead of
-    ``write``. It calls ``recorded`` there, with the reason if the entries could not be recorded, else with "".
+    A device that never blocks can implement ``send(entries, callback)``, which is called on the event loop instead of
+    ``write``. It invokes the callback on the event loop, with the error message, or with "" on success.
     """
 
     def open(self) -> None:
@@ -40,10 +39,10 @@ DeviceFactory = Callable[[Options], Device]
 
 
 class Unusable(Device):
-    """Stands in for a device that cannot be created now, for example because a file that its options name is gone."""
+    """A placeholder for a device that cannot be created, for example because a file named in its options is missing."""
 
-    def __init__(self, why: str) -> None:
-        self._why = why
+    def __init__(self, reason: str) -> None:
+        self._why = reason
 
     def open(self, entries: Sequence[bytes] = ()) -> None:
         raise OSError(self._why)

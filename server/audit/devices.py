@@ -1,4 +1,4 @@
-"""The audit devices of a server: which there are, and how they are enabled and disabled."""
+"""The table of a server's audit devices: loading, enabling and disabling them."""
 
 from __future__ import annotations
 
@@ -57,14 +57,16 @@ class Entry(StoredRecord):
 
     @property
     def file(self) -> str:
-        """The file of a ``file`` device; empty for others, and if it keeps nothing."""
+        """The path of a ``file`` device's log. It is empty for other types and for ``discard``."""
         path = self.options.get("file_path") or self.options.get("path", "")
         return path if self.type == "file" and path != "discard" else ""
 
     def shown(self) -> dict[str, Any]:
+        """Return the fields that the API shows for this device."""
         return {name: getattr(self, name) for name in ("description", "local", "options", "path", "type")}
 
     def same_device(self, other: Entry) -> bool:
+        """Return whether both entries have the same type, options and salt, so that a running device can be kept."""
         return (self.type, dict(self.options), self.salt) == (other.type, dict(other.options), other.salt)
 
 
@@ -78,6 +80,8 @@ class Enabled:
 
 
 class Devices:
+    """The active audit devices of a server, and the request headers that they record."""
+
     def __init__(self, config: ServerConfig, clock: Clock, metrics: Metrics) -> None:
         self._config = config
         self._clock = clock
@@ -86,62 +90,70 @@ class Devices:
         self.headers: Mapping[str, bool] = {}
 
     def failures(self) -> dict[str, str]:
-        """Path and error of every device that currently fails."""
-        return {path: each.channel.failure for path, each in self.devices.items() if each.channel.failure}
+        """Return the error of every device that is currently failing, by path."""
+        return {path: device.channel.failure for path, device in self.devices.items() if device.channel.failure}
 
     async def _table(self, store: Store, *, active: bool) -> list[Entry]:
-        """The current table of devices. A standby does not store the devices from its own configuration."""
+        """Return the stored devices merged with those in the configuration. Only the active node stores the result."""
         if active:
             return await store.run(lambda txn: self._reconciled(txn, txn))
         return await self._reconciled(store, None)
 
     async def _reconciled(self, view: ReadView, txn: View | None) -> list[Entry]:
-        """Add devices to the stored table that are new in the configuration, and remove those no longer declared.
-        ``txn`` stores the changes."""
+        """Merge the devices declared in the configuration into the stored table, and drop those no longer declared.
+
+        Returns the resulting entries. The changes are written to ``txn`` unless it is None.
+        """
         stored = {entry.path: entry for entry in await self._stored(view)}
-        wanted = {entry.path: entry for entry in map(_declared, self._config.audits)}
+        declared = {entry.path: entry for entry in map(_declared, self._config.audits)}
         for path, entry in list(stored.items()):
-            if entry.declared and path not in wanted:
+            if entry.declared and path not in declared:
                 del stored[path]
                 if txn is not None:
                     txn.delete(entry.key)
-        for path, entry in wanted.items():
-            known = stored.get(path)
-            if known is not None:
-                entry = replace(entry, salt=known.salt)
-            if known != entry and txn is not None:
+        for path, entry in declared.items():
+            existing = stored.get(path)
+            if existing is not None:
+                entry = replace(entry, salt=existing.salt)
+            if existing != entry and txn is not None:
                 txn.put(entry.key, entry.dump())
             stored[path] = entry
         return list(stored.values())
 
     async def _stored(self, view: ReadView) -> list[Entry]:
-        found = [await view.get(_TABLE + name) for name in await view.list(_TABLE)]
-        return [Entry.load(raw) for raw in found if raw is not None]
+        raw_entries = [await view.get(_TABLE + name) for name in await view.list(_TABLE)]
+        return [Entry.load(raw) for raw in raw_entries if raw is not None]
 
     async def reload(self, config: ServerConfig, tenant: Tenant | None) -> None:
-        """SIGHUP: reopen files and connections, and apply the current configuration."""
+        """Apply a reloaded configuration (SIGHUP), and reopen all files and connections."""
         self._config = config
         if tenant is None:
             return
         await self.follow(tenant.store, active=tenant.namespaces.active)
-        for each in list(self.devices.values()):
-            if why := await each.channel.perform(each.channel.device.open):
-                each.channel.fail(why)
+        for device in list(self.devices.values()):
+            if reason := await device.channel.perform(device.channel.device.open):
+                device.channel.fail(reason)
 
     async def follow(self, store: Store, *, active: bool) -> None:
-        """Update the active devices to what is stored and declared. ``active``: whether this node can write."""
-        before = list(self.devices.items())
+        """Start, replace and stop devices to match storage and the configuration. ``active`` is whether this node can
+        write.
+        """
+        previous = list(self.devices.items())
         self.headers = await self.stored_headers(store)
         entries = await self._table(store, active=active)
         for entry in entries:
-            known = self.devices.get(entry.path)
-            if known is not None and known.entry.same_device(entry) and not isinstance(known.channel.device, Unusable):
-                known.entry = entry
+            existing = self.devices.get(entry.path)
+            if (
+                existing is not None
+                and existing.entry.same_device(entry)
+                and not isinstance(existing.channel.device, Unusable)
+            ):
+                existing.entry = entry
                 continue
             try:
                 opened = await self._opened(entry, *await self._made(entry, Options(entry.options), is_new=False))
             except InvalidRequest as error:
-                if known is not None:  # continue with its old settings
+                if existing is not None:  # continue with its old settings
                     _log.error("audit device %s: %s", entry.path, error)
                     continue
                 formatter = Formatter(Options({}), bytes.fromhex(entry.salt), prefixes=False)
@@ -150,23 +162,26 @@ class Devices:
                 await opened.channel.close()
                 continue
             self._start(opened)
-            if known is not None:
-                await known.channel.close()
-        there = {entry.path for entry in entries}
-        for path, gone in before:
-            if path not in there and self.devices.get(path) is gone:
+            if existing is not None:
+                await existing.channel.close()
+        current_paths = {entry.path for entry in entries}
+        for path, old_device in previous:
+            if path not in current_paths and self.devices.get(path) is old_device:
                 del self.devices[path]
-                await gone.channel.close()
+                await old_device.channel.close()
 
     async def _opened(self, entry: Entry, formatter: Formatter, device: Device) -> Enabled:
-        """Prepare a device to be activated, even if it does not work now."""
+        """Open a device on a new channel. If opening fails, the device is still returned, marked as failing."""
         channel = Channel(entry.path, device, self._metrics)
-        if why := await channel.perform(device.open):
-            channel.fail(why)
+        if reason := await channel.perform(device.open):
+            channel.fail(reason)
         return Enabled(entry, formatter, channel)
 
     async def _made(self, entry: Entry, options: Options, *, is_new: bool) -> tuple[Formatter, Device]:
-        """Create the formatter and the device. Only a new device is rejected for a pattern in Python's syntax."""
+        """Create the formatter and the device for an entry. Raises InvalidRequest for invalid options.
+
+        A regular expression that RE2 does not support is rejected only if the device ``is_new``.
+        """
         prefixes = self._config.allow_audit_log_prefixing
         formatter = Formatter(options, bytes.fromhex(entry.salt), prefixes=prefixes, legacy_patterns=not is_new)
         for warning in formatter.warnings:
@@ -174,6 +189,7 @@ class Devices:
         return formatter, await self._device(entry, options)
 
     async def _device(self, entry: Entry, options: Options) -> Device:
+        """Load the plugin for the entry's type and create its device. Raises InvalidRequest for an unknown type."""
         if plugins.find("audit", entry.type) is None:
             raise InvalidRequest(f'unknown backend type: "{entry.type[:64]}"')
         factory: DeviceFactory = await asyncio.to_thread(plugins.load, "audit", entry.type)
@@ -182,32 +198,35 @@ class Devices:
     # The API
 
     async def enable(self, store: Store, entry: Entry) -> list[str]:
-        """Test a new device with an entry, store it and activate it. Returns the options that it does not have. Raises
-        InvalidRequest."""
+        """Write a test entry to a new device, then store and activate it. Returns the names of the ignored options.
+
+        Raises InvalidRequest if the path is in use, the options are invalid or the test fails.
+        """
         self._check_free(entry.path)
         options = Options(entry.options)
         formatter, device = await self._made(entry, options, is_new=True)
         channel = Channel(entry.path, device, self._metrics)
         try:
             test = formatter.test(self._clock.time(), str(uuid.uuid4()))
-            why = await channel.perform(device.open) or await channel.perform(lambda: device.write([test]))
-            if why:
-                raise InvalidRequest(f"audit backend failed test message: {why}")
+            reason = await channel.perform(device.open) or await channel.perform(lambda: device.write([test]))
+            if reason:
+                raise InvalidRequest(f"audit backend failed test message: {reason}")
 
-            async def keep(txn: Transaction) -> None:
+            async def store_entry(txn: Transaction) -> None:
                 self._check_free(entry.path)
                 if await txn.get(entry.key) is not None:
                     raise InvalidRequest("path already in use")
                 txn.put(entry.key, entry.dump())
                 txn.on_commit(lambda: self._start(Enabled(entry, formatter, channel)))
 
-            await store.run(keep)
+            await store.run(store_entry)
         except BaseException:
             await channel.close()
             raise
         return options.ignored
 
     def _check_free(self, path: str) -> None:
+        """Raise InvalidRequest if ``path`` overlaps the path of an active device."""
         if any(other.startswith(path) or path.startswith(other) for other in self.devices):
             raise InvalidRequest("path already in use")
 
@@ -217,22 +236,23 @@ class Devices:
     def disable(self, view: View, path: str) -> Channel | None:
         """Deactivate a device when the transaction commits. Returns its channel, to be closed afterwards. Raises
         InvalidRequest if the configuration declares it."""
-        found = self.devices.get(path)
-        if found is None:
+        device = self.devices.get(path)
+        if device is None:
             return None
-        if found.entry.declared:
+        if device.entry.declared:
             raise InvalidRequest("cannot disable configuration-managed audit device")
-        view.delete(found.entry.key)
+        view.delete(device.entry.key)
         on_commit(view, lambda: self.devices.pop(path, None))
-        return found.channel
+        return device.channel
 
     async def stored_headers(self, view: ReadView) -> dict[str, bool]:
-        """Names of the request headers to record, in lower case, each with whether its values are hashed."""
+        """Return the lowercase names of the request headers to audit, each mapped to whether its values are hashed."""
         raw = await view.get(HEADERS)
         headers: dict[str, bool] = orjson.loads(raw) if raw else dict(_DEFAULT_HEADERS)
         return headers
 
     def set_headers(self, view: View, headers: Mapping[str, bool]) -> None:
+        """Store the audited headers, and apply them when the transaction commits."""
         view.put(HEADERS, orjson.dumps(headers))
 
         def apply() -> None:
@@ -242,5 +262,6 @@ class Devices:
 
 
 def _declared(config: AuditConfig) -> Entry:
+    """Build the entry for a device that is declared in the configuration file."""
     path = config.path.strip("/") + "/"
     return Entry(path, config.type, config.description, config.local, dict(config.options), declared=True)

@@ -1,8 +1,8 @@
-"""Notices that a disk hangs, before the event loop writes to a file there.
+"""Detects a hung disk before the event loop writes to a file on it.
 
-A write only changes the kernel's memory, so it still works when the disk hangs. But every few seconds the kernel saves
-its changes (ext4: every 5 seconds), and from then on, writes wait for the disk. So a thread reads from the disk four
-times a second. Nine disks were stopped at different moments. It noticed eight of them before a write had to wait.
+A write only modifies the page cache, so it still succeeds when the disk hangs. But the kernel flushes changes every few
+seconds (ext4: every 5 seconds), and from then on writes block. A thread therefore reads from the disk four times a
+second. In a test that stopped nine disks at different moments, it detected eight before a write blocked.
 """
 
 from __future__ import annotations
@@ -19,35 +19,39 @@ from typing import Final, Self
 _PAUSE_SECONDS: Final = 0.25  # between two reads
 _RECENT_SECONDS: Final = 0.5
 _LOCAL: Final = frozenset(b"bcachefs btrfs ext2 ext3 ext4 f2fs overlay tmpfs xfs zfs".split())
-"""File systems that only need a disk. Others may ask a server or another program before they write."""
+"""File systems that depend only on a local disk. Others may contact a server or another process before they write."""
 
 
 class Disk:
-    """Watches the disk that has ``folder``. While nobody asks about it, it is not read, and can go to sleep."""
+    """Probes the disk that holds ``directory``. Probing pauses while ``is_responsive`` is not called, so the disk can
+    sleep.
+    """
 
     def __init__(self, folder: Path) -> None:
-        """Raises OSError if this file system does not permit it."""
+        """Start the probe thread. Raises OSError if the file system does not support the probe file."""
         self._answered = float("-inf")
         self._asked = threading.Event()
         self._closed = False
         flags = os.O_RDWR | os.O_CLOEXEC
-        if sys.platform == "linux":  # elsewhere, a folder cannot be opened like this
+        if sys.platform == "linux":  # other systems do not have these flags
             flags |= os.O_TMPFILE | os.O_DIRECT
-        # A file without a name, which is read past the kernel's cache. A read of the log would hold up writes to it.
+        # Probe with an unnamed file that bypasses the page cache. Reading the log itself would delay writes to it.
         file = os.open(folder, flags, 0o600)
         threading.Thread(target=self._watch, args=(file,), name="audit disk", daemon=True).start()
 
     @classmethod
     def of(cls, path: Path, fd: int) -> Self | None:
-        """The disk of the open file ``path``. None if a write may have to wait for something else, or if the disk
-        cannot be watched."""
+        """Return a monitor for the disk that holds ``path``, which is open as ``fd``.
+
+        Returns None if the file system is not local, or if the disk cannot be monitored.
+        """
         try:
             return cls(path.resolve().parent) if _file_system(fd) in _LOCAL else None
         except OSError:
             return None
 
     def answers(self) -> bool:
-        """Whether the disk has answered within the last half second."""
+        """Return whether a probe completed within the last half second, and request another probe."""
         self._asked.set()
         return perf_counter() - self._answered < _RECENT_SECONDS
 
@@ -56,8 +60,9 @@ class Disk:
         self._asked.set()
 
     def _watch(self, file: int) -> None:
+        """Read the probe file whenever a probe is requested, until the monitor is closed or the disk fails."""
         try:
-            with mmap.mmap(-1, mmap.PAGESIZE) as block:  # its address suits O_DIRECT
+            with mmap.mmap(-1, mmap.PAGESIZE) as block:  # page-aligned, as O_DIRECT requires
                 os.pwrite(file, block, 0)
                 while self._asked.wait() and not self._closed:
                     self._asked.clear()
@@ -71,9 +76,9 @@ class Disk:
 
 
 def _file_system(fd: int) -> bytes:
-    """The type of the file system that has an open file. Empty if it is not known."""
-    facts = dict(line.split(b":\t", 1) for line in Path(f"/proc/self/fdinfo/{fd}").read_bytes().splitlines())
+    """Return the file system type of an open file, or empty bytes if it is unknown."""
+    fdinfo = dict(line.split(b":\t", 1) for line in Path(f"/proc/self/fdinfo/{fd}").read_bytes().splitlines())
     for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
-        if line.split(b" ", 1)[0] == facts.get(b"mnt_id"):
+        if line.split(b" ", 1)[0] == fdinfo.get(b"mnt_id"):
             return line.partition(b" - ")[2].split(b" ", 1)[0]
     return b""

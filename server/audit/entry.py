@@ -1,4 +1,4 @@
-"""Formats entries as Vault does, with the options of a device."""
+"""Formats audit entries in Vault's format, applying the options of a device."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _REQUEST: Final = b'","type":"request","auth":%b,"request":'
 _RESPONSE: Final = b'","type":"response","auth":%b,"request":'
 _MOST_FRAMES: Final = 4096
 _MOST_ANSWERS: Final = 2048
-_LONGEST_ANSWER: Final = 2048  # bytes
+_LONGEST_ANSWER: Final = 2048  # larger response data is not cached
 _ERRORS: Final = (
     (NotFound, ""),
     (PermissionDenied, "permission denied"),
@@ -105,46 +105,52 @@ class Formatter:
         self._digest = hashlib.blake2b(digest_size=16, salt=os.urandom(16))
 
     def entries(self, record: Record, now: bytes) -> Entries:
-        """The entry of the request, unless it is already written, and that of its response or error, if it has one."""
+        """Format the request entry and the response entry of a record.
+
+        The first is empty if it was already written, and the second if the request has not finished. An entry that the
+        device's filter excludes is empty too.
+        """
         ended = record.ended
         if record.asked is not None:
             frame, request = (record.texts and record.texts.get(self)) or (None, b"")
             return b"", self._response(record, now, frame, request) if ended else b""
-        refused = not record.began and (record.error is not None or record.gone)
-        frame = self._frame(record, refused)
+        rejected = not record.began and (record.error is not None or record.gone)
+        frame = self._frame(record, rejected)
         request = self._request_json(record, frame)
         time = rfc3339(record.began).encode() if record.began else now
-        problem = _error_json(record.refusal) if refused else b""
-        line = b"".join((_TIME, time, frame.request_start, request, problem, b"}\n"))
+        error_json = _error_json(record.refusal) if rejected else b""
+        line = b"".join((_TIME, time, frame.request_start, request, error_json, b"}\n"))
         if not ended:
             record.texts = {**(record.texts or {}), self: (frame, request)}
         line = line if self._is_plain else self._wanted(line)
         return line, self._response(record, now, frame, request) if ended else b""
 
     def _response(self, record: Record, time: bytes, frame: Frame | None, request: bytes) -> bytes:
-        """The entry of a response or an error. ``frame`` and ``request`` are from the request's entry, if any."""
+        """Format the entry for a response or an error, reusing ``frame`` and ``request`` from the request entry if
+        given.
+        """
         response, error = record.response, record.error
         if frame is None or error is not None:
             frame = self._frame(record, error is not None)
-        start, problem = frame.response_start, b""
+        start, error_json = frame.response_start, b""
         if response is not None:
             fields = self._response_json(record, frame, response)
             if (auth := response.auth or (record.given and _wrapped_login(record.given))) and record.is_login:
                 start = _RESPONSE % orjson.dumps(self._response_auth(record, auth))
         else:
-            text, problem = str(error), _error_json(error)
+            text, error_json = str(error), _error_json(error)
             fields = b'"data":' + orjson.dumps({"error": self._hash(text)}) if text else b""
         line = b"".join(
             (
                 _TIME, time, start, request or self._request_json(record, frame),
                 b',"response":{', fields, frame.response_end if fields else frame.response_end[1:], b"}",
-                problem, b"}\n",
+                error_json, b"}\n",
             )
         )  # fmt: skip
         return line if self._is_plain else self._wanted(line)
 
     def test(self, now: float, request_id: str) -> bytes:
-        """The test entry that is written when a device is enabled."""
+        """Format the test entry that is written when a device is enabled."""
         entry = {
             "time": rfc3339(now),
             "type": "request",
@@ -156,7 +162,9 @@ class Formatter:
         return self._written(entry)
 
     def _wanted(self, line: bytes) -> bytes:
-        """Apply the prefix, filter, exclusions and format of the device to a line."""
+        """Apply the device's prefix, filter, exclusions and format to a JSON line. Returns empty bytes if it is
+        filtered out.
+        """
         if self._filter is None and not self._exclusions and not self.is_xml:
             return self._prefix + line
         entry: dict[str, Any] = jsontext.loads(line)
@@ -165,42 +173,47 @@ class Formatter:
         return self._written(without(entry, self._exclusions))
 
     def _written(self, entry: Mapping[str, Any]) -> bytes:
+        """Serialize an entry as one line of JSON or JSONx, with the device's prefix."""
         text = jsonx.dumps(entry) if self.is_xml else jsontext.dumps(entry, sort_keys=False)
         return self._prefix + text + b"\n"
 
     # Token and mount
 
     def _frame(self, record: Record, failed: bool) -> Frame:
+        """Return the JSON fragments for the record's token, policy decision and mount, cached unless they cannot
+        recur.
+        """
         token, decision, mount = record.token, record.decision, record.mount
-        about_mount = None if mount is None else (id(mount.entry), mount.version)
-        key = (failed if token is None else id(token), id(decision), about_mount, record.op)
-        comes_again = not record.incoming.token if token is None else token.key and not token.num_uses
-        frame = self._frames.get(key) if comes_again else None
+        mount_key = None if mount is None else (id(mount.entry), mount.version)
+        key = (failed if token is None else id(token), id(decision), mount_key, record.op)
+        cacheable = not record.incoming.token if token is None else token.key and not token.num_uses
+        frame = self._frames.get(key) if cacheable else None
         if frame is None:
             frame = self._new_frame(record, failed)
-            if mount is not None and comes_again:
+            if mount is not None and cacheable:
                 if len(self._frames) >= _MOST_FRAMES:
                     self._frames.clear()
                 self._frames[key] = frame
         return frame
 
     def _new_frame(self, record: Record, failed: bool) -> Frame:
-        token, mount, namespace, text = record.token, record.mount, record.namespace, record.incoming.token
+        """Build the JSON fragments that depend only on the record's token, policy decision, mount and operation."""
+        token, mount, namespace, client_token = record.token, record.mount, record.namespace, record.incoming.token
         auth: Mapping[str, Any] = _NOBODY if failed else _ANYBODY
         fields: dict[str, Any] = {}
         end, keys = b"", (frozenset[str](), frozenset[str]())
         if token is not None:
-            auth = self._token(token, text, record.decision, namespace.id)
+            auth = self._token(token, client_token, record.decision, namespace.id)
             fields["client_id"] = token.client_id
         fields["operation"] = record.op
         if mount is not None:
             fields |= _mount(mount, "mount_running_version")
             end = b"," + orjson.dumps(_mount(mount, "mount_running_plugin_version"))[1:-1]
             config = mount.entry.config
-            shown = config.audit_non_hmac_request_keys, config.audit_non_hmac_response_keys
-            keys = frozenset(shown[0] or ()), frozenset(shown[1] or ())
-        if text:
-            fields["client_token"] = self._hash(text)
+            unhashed_keys = config.audit_non_hmac_request_keys, config.audit_non_hmac_response_keys
+            keys = frozenset(unhashed_keys[0] or ()), frozenset(unhashed_keys[1] or ())
+        if client_token:
+            fields["client_token"] = self._hash(client_token)
         if token is not None and token.accessor:
             fields["client_token_accessor"] = self._accessor(token.accessor)
         fields["namespace"] = {"id": namespace.id} | ({"path": namespace.path} if namespace.path else {})
@@ -214,11 +227,12 @@ class Formatter:
             *keys,
         )
 
-    def _token(self, token: TokenEntry, text: str, decision: Decision | None, namespace: str) -> dict[str, Any]:
-        shown: dict[str, Any] = {"client_token": self._hash(text)}
+    def _token(self, token: TokenEntry, client_token: str, decision: Decision | None, namespace: str) -> dict[str, Any]:
+        """Build the ``auth`` object of an entry for the request's token, omitting empty fields."""
+        fields: dict[str, Any] = {"client_token": self._hash(client_token)}
         if token.accessor:
-            shown["accessor"] = self._accessor(token.accessor)
-        shown |= {
+            fields["accessor"] = self._accessor(token.accessor)
+        fields |= {
             "display_name": token.display_name,
             "policies": token.policies,
             "token_policies": token.policies,
@@ -230,41 +244,43 @@ class Formatter:
             "token_ttl": token.granted or token.creation_ttl,
             "token_issue_time": rfc3339(int(token.creation_time)),
         }
-        return {key: value for key, value in shown.items() if value or value is False}
+        return {key: value for key, value in fields.items() if value or value is False}
 
     # The request
 
     def _request_json(self, record: Record, frame: Frame) -> bytes:
+        """Serialize the ``request`` object of an entry, with its data hashed."""
         incoming = record.incoming
-        more = b"}"
+        tail = b"}"
         if headers := self._headers(record):
-            more = b',"headers":%b}' % jsontext.dumps(headers, sort_keys=False)
+            tail = b',"headers":%b}' % jsontext.dumps(headers, sort_keys=False)
         if incoming.wrap_ttl:
-            more = b',"wrap_ttl":%d%b' % (incoming.wrap_ttl, more)
+            tail = b',"wrap_ttl":%d%b' % (incoming.wrap_ttl, tail)
         if incoming.data:
             data = hidden(incoming.data, self._hash, frame.plain_request_keys, sent=True)
-            more = b',"data":%b%b' % (jsontext.dumps(data, sort_keys=False), more)
+            tail = b',"data":%b%b' % (jsontext.dumps(data, sort_keys=False), tail)
         return b"".join(
             (
                 b'{"id":', orjson.dumps(incoming.id), frame.request_fields, orjson.dumps(incoming.path),
-                _client_json(incoming.remote_address, incoming.peer), more,
+                _client_json(incoming.remote_address, incoming.peer), tail,
             )
         )  # fmt: skip
 
     def _headers(self, record: Record) -> dict[str, list[str]]:
-        given = record.incoming.headers
-        found = {}
+        """Return the values of the audited request headers, hashed where that is configured."""
+        request_headers = record.incoming.headers
+        audited = {}
         for name, hashed in record.headers.items():
-            if name in given:
-                values = given.getall(name) if hasattr(given, "getall") else [given[name]]
+            if name in request_headers:
+                values = request_headers.getall(name) if hasattr(request_headers, "getall") else [request_headers[name]]
                 # Headers are hashed even if the device has ``log_raw``.
-                found[name] = list(map(self.hash, values)) if hashed else values
-        return found
+                audited[name] = list(map(self.hash, values)) if hashed else values
+        return audited
 
     # The response
 
     def _response_json(self, record: Record, frame: Frame, response: Response) -> bytes:
-        """The fields of ``response`` without those of the mount, and without the braces."""
+        """Serialize the fields of the ``response`` object, without the mount fields and the enclosing braces."""
         if response.wrap_info is not None:
             return b'"wrap_info":' + orjson.dumps(self._wrap(response.wrap_info))
         fields = []
@@ -286,6 +302,7 @@ class Formatter:
         return b",".join(fields)
 
     def _wrap(self, wrap: WrapInfo) -> dict[str, Any]:
+        """Build the ``wrap_info`` object of an entry, with the token and accessors hashed."""
         info: dict[str, Any] = {
             "ttl": wrap.ttl,
             "token": self._hash(wrap.token),
@@ -298,8 +315,12 @@ class Formatter:
         return info
 
     def _data(self, record: Record, keys: frozenset[str], response: Response) -> bytes:
+        """Serialize the response data with its values hashed, except for those under ``keys``.
+
+        If ``elide_list_responses`` is set, the keys in a list response are replaced by their count.
+        """
         data, text = response.data, record.data_json
-        stored = response.bare  # such as a response that was wrapped, with what a client has stored
+        stored = response.bare  # for example an unwrapped response, which contains data that a client stored
         if self._elide and record.op in ("list", "scan") and isinstance(data, Mapping):
             text, data = (
                 b"",
@@ -317,24 +338,27 @@ class Formatter:
         return jsontext.dumps(hidden(data, self._hash, keys, sent=stored), sort_keys=False)
 
     def _hashed_once(self, text: bytes, data: Any, stored: bool) -> bytes:
-        """Hash ``data``, whose JSON is ``text``. Results are cached, because most reads repeat earlier ones. The cache
-        key is a digest, so that the cache contains no secrets."""
-        hashed = self._digest.copy()
+        """Return the hashed JSON for ``data``, whose plain JSON is ``text``.
+
+        Results are cached, because most reads repeat earlier ones. The cache key is a digest, so that the cache
+        contains no secrets.
+        """
+        hasher = self._digest.copy()
         if stored or type(data) is orjson.Fragment:
-            hashed.update(b"stored")
-        hashed.update(text)
-        digest = hashed.digest()
-        known = self._answers.get(digest)
-        if known is None:
-            known = jsontext.dumps(hidden(data, self._hash, sent=stored), sort_keys=False)
+            hasher.update(b"stored")
+        hasher.update(text)
+        digest = hasher.digest()
+        hashed_json = self._answers.get(digest)
+        if hashed_json is None:
+            hashed_json = jsontext.dumps(hidden(data, self._hash, sent=stored), sort_keys=False)
             if len(self._answers) >= _MOST_ANSWERS:
                 self._answers.clear()
-            self._answers[digest] = known
-        return known
+            self._answers[digest] = hashed_json
+        return hashed_json
 
     def _response_auth(self, record: Record, auth: Mapping[str, Any]) -> dict[str, Any]:
-        """The token in a response. ``auth`` is in wire format."""
-        shown = {
+        """Build the audit form of the token that a response returns. ``auth`` is in wire format."""
+        fields = {
             "client_token": self._hash(auth["client_token"]) if auth.get("client_token") else None,
             "accessor": self._accessor(auth["accessor"]) if auth.get("accessor") else None,
             "display_name": record.given.display_name if record.given is not None else "",
@@ -347,11 +371,11 @@ class Formatter:
             "token_type": auth.get("token_type"),
             "token_ttl": auth.get("lease_duration"),
         }
-        return {key: value for key, value in shown.items() if value}
+        return {key: value for key, value in fields.items() if value}
 
 
 def _wrapped_login(token: TokenEntry) -> Mapping[str, Any]:
-    """The token of a login whose response is wrapped, in wire format without the token itself."""
+    """Describe the token of a login whose response is wrapped, in wire format but without the token itself."""
     return {
         "accessor": token.accessor,
         "policies": token.policies,
@@ -364,33 +388,38 @@ def _wrapped_login(token: TokenEntry) -> Mapping[str, Any]:
     }
 
 
-def _mount(mount: Mount, version: str) -> dict[str, Any]:
+def _mount(mount: Mount, version_key: str) -> dict[str, Any]:
+    """Return the ``mount_*`` fields of an entry, with the mount's version under ``version_key``."""
     entry = mount.entry
     return {
         "mount_point": mount.point,
         "mount_type": entry.type,
         "mount_accessor": entry.accessor,
-        version: mount.version,
+        version_key: mount.version,
         "mount_class": "auth" if entry.table == "auth" else "secret",
     }
 
 
 def _results(decision: Decision, namespace: str) -> dict[str, Any]:
-    """The policy decision. In addition to Vault's keys, it has the path of the ``rule`` that matched, and the reason
-    for a denial."""
+    """Build the ``policy_results`` object. Beyond Vault's fields, it has the matching ``rule`` and the reason for a
+    denial.
+    """
     policies = [{"name": name, "namespace_id": namespace, "type": "acl"} for name in decision.policies]
-    found: dict[str, Any] = {"allowed": decision.allowed}
+    results: dict[str, Any] = {"allowed": decision.allowed}
     if policies:
-        found["granting_policies" if decision.allowed else "denying_policies"] = policies
+        results["granting_policies" if decision.allowed else "denying_policies"] = policies
     if decision.path:
-        found["rule"] = decision.path
+        results["rule"] = decision.path
     if decision.reason:
-        found["reason"] = decision.reason
-    return found
+        results["reason"] = decision.reason
+    return results
 
 
 def _error_json(error: CaveauError | None) -> bytes:
-    """The kind of an error. Its message may quote the request, and is recorded as a hash with the response."""
+    """Serialize the ``error`` field, which names only the kind of error.
+
+    The message may quote the request, so it is recorded as a hash in the response entry instead.
+    """
     if error is None:
         return b""
     text = next(text for kind, text in _ERRORS if isinstance(error, kind))
@@ -401,6 +430,8 @@ def _error_json(error: CaveauError | None) -> bytes:
 
 @lru_cache(1024)
 def _client_json(address: str, peer: object) -> bytes:
-    """The client's address. ``peer`` is the other end of the connection, which may be a proxy."""
-    shown = b',"remote_address":' + orjson.dumps(address) if address else b""
-    return shown + b',"remote_port":%d' % peer[1] if isinstance(peer, tuple) else shown
+    """Serialize the ``remote_address`` and ``remote_port`` fields. ``peer`` is the socket's peer, which may be a
+    proxy.
+    """
+    address_json = b',"remote_address":' + orjson.dumps(address) if address else b""
+    return address_json + b',"remote_port":%d' % peer[1] if isinstance(peer, tuple) else address_json

@@ -44,10 +44,13 @@ class FileDevice:
         self._since = 0.0
         self._torn = False  # the last line in the file is incomplete
         self._regular = True
-        self._disk: Disk | None = None  # of an open file
+        self._disk: Disk | None = None  # set while a file on a local disk is open
 
     @classmethod
     def from_options(cls, options: Options) -> Self | StandardOutput | Discard:
+        """Create the device that ``file_path`` selects: a file, ``stdout`` or ``discard``. Raises InvalidRequest for
+        bad options.
+        """
         path = options.text("file_path", None, "path")
         mode = options.natural("mode", 0o600, base=8)
         rotation = (
@@ -68,25 +71,27 @@ class FileDevice:
         return cls(Path(path), mode=mode, rotate_bytes=bytes_, rotate_seconds=seconds, keep=keep)
 
     def open(self) -> None:
+        """Open or reopen the log file, creating it and its directory if necessary."""
         self.close()
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         fd = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, self._mode or 0o600)
         try:
-            found = os.fstat(fd)
-            self._regular = stat.S_ISREG(found.st_mode)  # do not change /dev/null or /dev/stdout
+            file_stat = os.fstat(fd)
+            self._regular = stat.S_ISREG(file_stat.st_mode)  # do not change /dev/null or /dev/stdout
             if self._regular and self._mode != _KEEP_MODE:
                 os.fchmod(fd, self._mode)
         except OSError:
             os.close(fd)
             raise
-        identity = (found.st_dev, found.st_ino)
+        identity = (file_stat.st_dev, file_stat.st_ino)
         if identity != self._identity:
             self._since = time.time()
-        self._fd, self._identity, self._size = fd, identity, found.st_size
+        self._fd, self._identity, self._size = fd, identity, file_stat.st_size
         self._torn = self._regular and _is_torn(self._path)
         self._disk = Disk.of(self._path, fd) if self._regular else None
 
     def write(self, entries: Sequence[bytes]) -> None:
+        """Append the entries, after reopening or rotating the file if necessary."""
         text = entries[0] if len(entries) == 1 else b"".join(entries)
         if self._fd < 0 or not self._in_place():
             self.open()
@@ -95,6 +100,7 @@ class FileDevice:
         self._append(b"\n" + text if self._torn else text)
 
     def write_at_once(self, entries: Sequence[bytes]) -> bool:
+        """Append the entries only if that is unlikely to block the event loop. Returns whether they were written."""
         text = entries[0] if len(entries) == 1 else b"".join(entries)
         if self._disk is None or not self._disk.answers():
             return False
@@ -104,6 +110,7 @@ class FileDevice:
         return True
 
     def _append(self, text: bytes) -> None:
+        """Write all of ``text`` to the file. On OSError, remove the partial write and re-raise."""
         written = 0
         try:
             while written < len(text):
@@ -118,31 +125,36 @@ class FileDevice:
             page_cache.trim(self._name)
 
     def _take_back(self, written: int) -> None:
-        """Remove the part of a group that was written before an error such as a full disk."""
+        """Truncate the ``written`` bytes of a group that failed partway, for example on a full disk."""
         try:
             os.ftruncate(self._fd, os.fstat(self._fd).st_size - written)
         except OSError:
             self._torn = True
 
     def _in_place(self) -> bool:
+        """Return whether the path still refers to the open file, which may have been renamed or deleted."""
         try:
-            found = os.stat(self._name)
+            file_stat = os.stat(self._name)
         except FileNotFoundError:
             return False
-        return (found.st_dev, found.st_ino) == self._identity
+        return (file_stat.st_dev, file_stat.st_ino) == self._identity
 
-    def _is_full(self, more: int) -> bool:
+    def _is_full(self, extra_bytes: int) -> bool:
+        """Return whether the file must be rotated, because of its size or age, before ``extra_bytes`` are appended."""
         if not self._regular:
             return False
-        if self._rotate_bytes and self._size and self._size + more > self._rotate_bytes:
+        if self._rotate_bytes and self._size and self._size + extra_bytes > self._rotate_bytes:
             return True
         return bool(self._rotate_seconds and self._size and time.time() - self._since >= self._rotate_seconds)
 
     def _set_aside(self) -> None:
+        """Rename the log with a timestamp suffix, open a new one, and delete the oldest rotated files beyond the
+        limit.
+        """
         path = self._path.resolve()  # do not rename a symbolic link
         try:
             path.rename(path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}"))
-        except OSError as error:  # a file that is too large is better than refused requests
+        except OSError as error:  # an oversized file is better than failing requests
             _log.error("audit log %s cannot be rotated, and keeps growing: %s", path, error.strerror)
             self._size, self._since = 0, time.time()
             return
@@ -152,7 +164,7 @@ class FileDevice:
                 old.unlink(missing_ok=True)
 
     def logs(self) -> list[Path]:
-        """The log and the files that rotation has set aside, the newest first. Empty for devices such as /dev/null."""
+        """Return the log and its rotated files, newest first. The list is empty for special files such as /dev/null."""
         path = self._path.resolve()
         return [path, *reversed(archives(path))] if path.is_file() else []
 
@@ -169,12 +181,12 @@ class FileDevice:
 
 
 def _is_torn(path: Path) -> bool:
-    """Whether the last line of a file is incomplete, as after a power failure."""
+    """Return whether the last line of a file is incomplete, as after a power failure."""
     try:
         with path.open("rb") as file:
             file.seek(max(file.seek(0, os.SEEK_END) - 1, 0))
             return file.read(1) not in (b"", b"\n")
-    except OSError:  # with some modes, the server can only write
+    except OSError:  # some file modes allow the server only to write
         return False
 
 

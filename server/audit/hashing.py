@@ -31,13 +31,13 @@ class Hasher:
     __slots__ = ("_inner", "_outer")
 
     def __init__(self, salt: bytes) -> None:
-        """``salt``: at most 64 bytes."""
+        """Precompute the HMAC state for ``salt``, which must be at most 64 bytes."""
         key = salt.ljust(_BLOCK, b"\0")
         self._inner = hashlib.sha256(bytes(byte ^ 0x36 for byte in key))
         self._outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in key))
 
     def hash(self, text: str) -> str:
-        """Returns ``hmac-sha256:`` and 64 hexadecimal digits."""
+        """Return the HMAC of ``text`` as ``hmac-sha256:`` followed by 64 hexadecimal digits."""
         inner = self._inner.copy()
         inner.update(text.encode("utf-8", "surrogatepass"))
         outer = self._outer.copy()
@@ -46,7 +46,7 @@ class Hasher:
 
 
 def is_time(text: str) -> bool:
-    """Whether ``text`` is a time with a time zone (RFC 3339 section 5.6) and at most nanoseconds."""
+    """Return whether ``text`` is an RFC 3339 timestamp with a time zone and at most nanosecond precision."""
     if len(text) < _SHORTEST_TIME or text[10] != "T" or _TIME.fullmatch(text) is None:
         return False
     try:
@@ -57,61 +57,68 @@ def is_time(text: str) -> bool:
 
 
 def clear(text: str) -> str:
-    """Replaces the hasher if ``log_raw`` is set."""
+    """Return ``text`` unchanged. This replaces the hash function if ``log_raw`` is set."""
     return text
 
 
-def hidden(value: Any, hashed: Hash, shown_keys: frozenset[str] = frozenset(), *, sent: bool = False) -> Any:
-    """Copy ``value`` as JSON types, and hash its strings. Names, booleans and null are not hashed.
+def hidden(value: Any, hash_fn: Hash, plain_keys: frozenset[str] = frozenset(), *, sent: bool = False) -> Any:
+    """Return a copy of ``value`` as JSON types, with its strings hashed. Keys, booleans and null are not hashed.
 
-    Numbers and times are only hashed if a client has ``sent`` them, as in Vault. In what the server says itself, they
-    are lifetimes and the like. JSON fragments in an answer are what clients have stored.
+    As in Vault, numbers and timestamps are hashed only if they came ``from_client``; those that the server generates
+    are TTLs and similar metadata. JSON fragments in a response hold data that clients stored, so they count as client
+    data.
 
-    What is directly under one of ``shown_keys``, also in lists, is not hashed, at any depth. If the nesting is too deep
-    for Python, or there are too many values, everything is hashed as one string.
+    Values directly under one of ``plain_keys``, including list items, are not hashed, at any depth. If the nesting
+    exceeds Python's recursion limit, or there are too many values, everything is hashed as one string.
     """
-    if hashed is clear or not _is_long(value):
+    if hash_fn is clear or not _is_long(value):
         try:
-            return _hidden(value, hashed, shown_keys, sent and hashed is not clear)
+            return _hidden(value, hash_fn, plain_keys, sent and hash_fn is not clear)
         except RecursionError:
             pass
-    return hashed(jsontext.dumps(value).decode())
+    return hash_fn(jsontext.dumps(value).decode())
 
 
 def _is_long(value: Any) -> bool:
-    """Whether there are more than _MOST values. A million hashes would take seconds, and 80 MB."""
-    waiting = [value]
-    for each in waiting:  # grows during the loop
-        if type(each) in _NESTED:
-            if len(waiting) + len(each) > _MOST + 1:
+    """Return whether ``value`` contains more than _MAX_HASHED_VALUES values. A million hashes would take seconds and 80
+    MB.
+    """
+    queue = [value]
+    for item in queue:  # grows during the loop
+        if type(item) in _NESTED:
+            if len(queue) + len(item) > _MOST + 1:
                 return True
-            waiting += each.values() if type(each) is dict else each
+            queue += item.values() if type(item) is dict else item
     return False
 
 
-def _hidden(value: Any, hashed: Hash, shown: frozenset[str], sent: bool) -> Any:
+def _hidden(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: bool) -> Any:
+    """Hash one value recursively for `hash_values`, without checking its size or depth."""
     kind = type(value)
     if kind is str:
-        return value if not sent and is_time(value) else hashed(value)
+        return value if not from_client and is_time(value) else hash_fn(value)
     if kind is dict:
-        return {key: (_seen if key in shown else _hidden)(each, hashed, shown, sent) for key, each in value.items()}
+        return {
+            key: (_seen if key in plain_keys else _hidden)(item, hash_fn, plain_keys, from_client)
+            for key, item in value.items()
+        }
     if kind is int or kind is float:
-        return hashed(jsontext.dumps(value).decode()) if sent else value
+        return hash_fn(jsontext.dumps(value).decode()) if from_client else value
     if kind is bool or value is None:
         return value
     if kind is list or kind is tuple:
-        return [_hidden(each, hashed, shown, sent) for each in value]
+        return [_hidden(item, hash_fn, plain_keys, from_client) for item in value]
     if isinstance(value, Mapping):
-        return _hidden(dict(value), hashed, shown, sent)
+        return _hidden(dict(value), hash_fn, plain_keys, from_client)
     if isinstance(value, bytes):
-        return hashed(value.decode("utf-8", "backslashreplace"))
-    return hidden(jsontext.loads(jsontext.dumps(value)), hashed, shown, sent=sent or kind is Fragment)
+        return hash_fn(value.decode("utf-8", "backslashreplace"))
+    return hidden(jsontext.loads(jsontext.dumps(value)), hash_fn, plain_keys, sent=from_client or kind is Fragment)
 
 
-def _seen(value: Any, hashed: Hash, shown: frozenset[str], sent: bool) -> Any:
-    """A value under one of ``shown_keys``. It is not hashed, but objects in it are processed as usual."""
+def _seen(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: bool) -> Any:
+    """Copy a value under one of ``plain_keys``: scalars stay unhashed, but nested objects are hashed as usual."""
     if isinstance(value, str | int | float):
         return value
     if isinstance(value, list | tuple):
-        return [_seen(each, hashed, shown, sent) for each in value]
-    return _hidden(value, hashed, shown, sent)
+        return [_seen(item, hash_fn, plain_keys, from_client) for item in value]
+    return _hidden(value, hash_fn, plain_keys, from_client)

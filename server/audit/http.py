@@ -21,14 +21,14 @@ from .batch import AGAIN, Documents, Events, Lines, Refused
 from .options import Options
 
 _FORMS: Final = {"json": Lines, "splunk": Events, "elasticsearch": Documents}
-_LIMIT_SECONDS: Final = 3.5  # for a group with all its attempts; below the limit of a channel
+_LIMIT_SECONDS: Final = 3.5  # for a group, including retries; shorter than the channel's timeout
 _FIRST_PAUSE: Final = 0.1
-_ANSWER: Final = 16 << 20  # bytes of an answer that are read; a bulk API returns some hundred bytes per entry
+_ANSWER: Final = 16 << 20  # a bulk API returns a few hundred bytes per entry
 
 
 @dataclass(eq=False)
 class HttpDevice:
-    """POSTs to ``uri``. While the collector is unavailable, entries are sent again, after a delay that doubles."""
+    """Posts entries to ``uri``, and retries with exponential backoff while the collector is unavailable."""
 
     _uri: urllib.parse.SplitResult
     _headers: Mapping[str, str]
@@ -66,15 +66,16 @@ class HttpDevice:
         return cls(uri, headers, _FORMS[body], batch, seconds, context)
 
     def open(self) -> None:
-        """The next entry opens a new connection."""
+        """Close the current connection, so that the next write reconnects."""
         self.close_connection()
 
     def write(self, entries: Sequence[bytes]) -> None:
-        end = time.monotonic() + _LIMIT_SECONDS
+        deadline = time.monotonic() + _LIMIT_SECONDS
         for batch in self._batches(entries):
-            self._deliver(batch, end)
+            self._deliver(batch, deadline)
 
     def _batches(self, entries: Sequence[bytes]) -> Iterator[Lines]:
+        """Split entries into batches of at most ``batch_bytes``. A larger entry gets a batch of its own."""
         batch: list[bytes] = []
         size = 0
         for entry in entries:
@@ -85,44 +86,46 @@ class HttpDevice:
             size += len(entry)
         yield self._form(batch)
 
-    def _deliver(self, batch: Lines, end: float) -> None:
-        """Send a batch until all of it is accepted, but not longer than until ``end``. Raises OSError."""
-        pause = _FIRST_PAUSE
+    def _deliver(self, batch: Lines, deadline: float) -> None:
+        """Send a batch, retrying until all of it is accepted. Raises OSError if it is rejected or ``deadline`` would
+        pass.
+        """
+        backoff = _FIRST_PAUSE
         while batch.left:
-            asked = 0.0
+            retry_after = 0.0
             try:
-                status, asked, answer = self._post(batch.body())
+                status, retry_after, response_body = self._post(batch.body())
             except (OSError, http.client.HTTPException) as failure:
                 self.close_connection()
                 problem = getattr(failure, "strerror", None) or str(failure) or type(failure).__name__
             else:
                 if 200 <= status < 300:
-                    problem = batch.accepted(answer)
+                    problem = batch.accepted(response_body)
                 elif status in AGAIN:
                     problem = f"the collector answers {status}"
                 elif status == 413 and len(batch.left) > 1:  # a proxy has a lower limit than batch_bytes
                     half = len(batch.left) // 2
-                    self._deliver(self._form(batch.left[:half]), end)
+                    self._deliver(self._form(batch.left[:half]), deadline)
                     batch, problem = self._form(batch.left[half:]), ""
                 else:
                     raise Refused(f"the collector answers {status}")
             if problem:
-                wait = max(pause, asked)
-                if time.monotonic() + wait >= end or self._closing.wait(wait):
+                wait = max(backoff, retry_after)
+                if time.monotonic() + wait >= deadline or self._closing.wait(wait):
                     raise OSError(problem)
-                pause *= 2
+                backoff *= 2
 
     def _post(self, body: bytes) -> tuple[int, float, bytes]:
-        """The status of the answer, the delay in seconds that the collector asks for, and the text."""
+        """Post ``body`` and return the response's status, its Retry-After delay in seconds, and its body."""
         connection = self._connection or self._connect()
         target = urllib.parse.urlunsplit(("", "", self._uri.path or "/", self._uri.query, ""))
         connection.request("POST", target, body, dict(self._headers))
-        answer = connection.getresponse()
-        text = answer.read(_ANSWER)
-        if not answer.isclosed():
-            self.close_connection()  # the answer is too long
-        after = answer.getheader("Retry-After", "")
-        return answer.status, float(after) if after.isdigit() else 0.0, text
+        response = connection.getresponse()
+        text = response.read(_ANSWER)
+        if not response.isclosed():
+            self.close_connection()  # the response is too long
+        retry_after = response.getheader("Retry-After", "")
+        return response.status, float(retry_after) if retry_after.isdigit() else 0.0, text
 
     def _connect(self) -> http.client.HTTPConnection:
         host, port = self._uri.hostname or "", self._uri.port
@@ -148,12 +151,12 @@ def _headers(text: str) -> dict[str, str]:
     if not text:
         return {}
     try:
-        given: Any = orjson.loads(text)
-        pairs = {name: [value] if isinstance(value, str) else list(value) for name, value in given.items()}
-        found = {name: ", ".join(values) for name, values in pairs.items() if values}
-        for name, value in found.items():
+        parsed: Any = orjson.loads(text)
+        pairs = {name: [value] if isinstance(value, str) else list(value) for name, value in parsed.items()}
+        headers = {name: ", ".join(values) for name, values in pairs.items() if values}
+        for name, value in headers.items():
             if not name.isascii() or not value.isascii() or not (name + value).isprintable() or ":" in name:
                 raise ValueError
     except (ValueError, AttributeError, TypeError):
         raise InvalidRequest('headers is not a JSON object such as {"Authorization": "Splunk TOKEN"}') from None
-    return found
+    return headers

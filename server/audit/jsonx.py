@@ -13,40 +13,42 @@ _REFERENCES: Final = {"<": "&lt;", ">": "&gt;", "&": "&amp;", **{char: f"&#{ord(
 
 
 def dumps(entry: Mapping[str, Any]) -> bytes:
-    """Write an entry on one line. Like Vault's, it has an element for each field, sorted by name, and none around them
-    all. Characters that XML cannot have become U+FFFD."""
-    written: list[str] = []
-    left = _fields(entry)  # the next one is the last; not recursive, because requests can have 500 levels
-    while left:
-        name, value = left.pop()
+    """Serialize an entry as one line of JSONx. Characters that XML does not allow become U+FFFD.
+
+    As in Vault, there is one element per field, sorted by name, and no root element.
+    """
+    parts: list[str] = []
+    stack = _fields(entry)  # a stack instead of recursion, because requests can be nested 500 levels deep
+    while stack:
+        name, value = stack.pop()
         match value:
             case _End():
-                written.append(value)
+                parts.append(value)
             case None:
-                written.append(f"<json:null{name} />")
+                parts.append(f"<json:null{name} />")
             case bool():
-                written.append(f"<json:boolean{name}>{'true' if value else 'false'}</json:boolean>")
+                parts.append(f"<json:boolean{name}>{'true' if value else 'false'}</json:boolean>")
             case str():
-                written.append(f"<json:string{name}>{_escaped(value)}</json:string>")
+                parts.append(f"<json:string{name}>{_escaped(value)}</json:string>")
             case Mapping():
-                written.append(f"<json:object{name}>")
-                left += [("", _End("</json:object>")), *_fields(value)]
+                parts.append(f"<json:object{name}>")
+                stack += [("", _End("</json:object>")), *_fields(value)]
             case list():
-                written.append(f"<json:array{name}>")
-                left += [("", _End("</json:array>")), *(("", each) for each in reversed(value))]
+                parts.append(f"<json:array{name}>")
+                stack += [("", _End("</json:array>")), *(("", item) for item in reversed(value))]
             case _:
-                written.append(f"<json:number{name}>{jsontext.dumps(value).decode()}</json:number>")
-    return "".join(written).encode()
+                parts.append(f"<json:number{name}>{jsontext.dumps(value).decode()}</json:number>")
+    return "".join(parts).encode()
 
 
 class _End(str):
-    """The end of an element."""
+    """A closing tag on the stack, as opposed to a string value."""
 
 
 def _fields(values: Mapping[str, Any]) -> list[tuple[str, Any]]:
-    """The attribute and the value of each field, the last one first."""
+    """Return the XML ``name`` attribute and the value of each field, in reverse order of name for use as a stack."""
     return [(f' name="{_escaped(name)}"' if name else "", values[name]) for name in sorted(values, reverse=True)]
 
 
 def _escaped(text: str) -> str:
-    return _SPECIAL.sub(lambda found: _REFERENCES.get(found[0], "\ufffd"), text)
+    return _SPECIAL.sub(lambda match: _REFERENCES.get(match[0], "\ufffd"), text)

@@ -15,18 +15,20 @@ COMMON = ("log_raw", "hmac_accessor", "elide_list_responses", "prefix", "filter"
 
 
 class Options:
-    """Reads options. Every method raises InvalidRequest for an invalid value."""
+    """Reads the options of an audit device. Every getter raises InvalidRequest for an invalid value."""
 
-    def __init__(self, given: Mapping[str, str]) -> None:
-        self._given = given
+    def __init__(self, values: Mapping[str, str]) -> None:
+        self._given = values
         self._read: set[str] = set()
         self.ignored: list[str] = []
-        """Options that the device does not have. Available after ``finish``."""
+        """The options that the device does not support. Available after ``finish``."""
 
     def text(self, name: str, default: str | None = "", *aliases: str, choices: tuple[str, ...] = ()) -> str:
-        """An option with ``default`` None is required."""
+        """Return a string option, looked up by ``name`` and then by ``aliases``. It is required if ``default`` is
+        None.
+        """
         self._read |= {name, *aliases}
-        value = next((self._given[each] for each in (name, *aliases) if self._given.get(each)), default)
+        value = next((self._given[key] for key in (name, *aliases) if self._given.get(key)), default)
         if value is None:
             raise InvalidRequest(f"{name} is required")
         if choices and value not in choices:
@@ -34,6 +36,7 @@ class Options:
         return value
 
     def flag(self, name: str, default: bool = False) -> bool:
+        """Return a boolean option."""
         try:
             text = self.text(name)
             return parse_bool(text) if text else default
@@ -41,7 +44,9 @@ class Options:
             raise InvalidRequest(f"{name} is neither true nor false") from None
 
     def seconds(self, name: str, default: float, *, least: float = 0.0, most: float = float("inf")) -> float:
-        """A longer time than ``most`` counts as ``most``."""
+        """Return a duration option in seconds. A value below ``minimum`` is rejected, and one above ``maximum`` is
+        clamped.
+        """
         text = self.text(name)
         try:
             value = parse_duration(text) if text else default
@@ -52,6 +57,7 @@ class Options:
         return min(value, most)
 
     def natural(self, name: str, default: int, *, base: int = 10) -> int:
+        """Return a non-negative integer option, parsed in ``base``."""
         text = self.text(name)
         try:
             value = int(text, base) if text else default

@@ -13,17 +13,23 @@ from threading import Thread
 from typing import Final
 
 KEPT: Final = 16 << 20
-"""This number of bytes at the end of a log stays in the cache, for programs that follow the log."""
+"""This many bytes at the end of a log stay cached, for tools that tail the log."""
 
 
 def trim(log: str) -> None:
-    """Call this whenever a log has grown by ``KEPT`` bytes. It neither waits nor fails."""
+    """Drop the older pages of a log from the page cache, in a background thread. This neither blocks nor fails.
+
+    Call it whenever the log has grown by ``CACHED_TAIL_BYTES``.
+    """
     with suppress(RuntimeError):  # there are too many threads
         Thread(target=_drop, args=(log,), name="audit cache", daemon=True).start()
 
 
 def _drop(log: str) -> None:
-    """The kernel drops only pages that are on the disk, and starts to write the others. So the ranges overlap."""
+    """Advise the kernel to drop the pages before the log's tail.
+
+    The kernel drops only clean pages and merely starts writing back the others, so successive ranges overlap.
+    """
     with suppress(OSError), open(os.open(log, os.O_WRONLY | os.O_NONBLOCK), "ab", buffering=0) as file:
         if sys.platform == "linux" and (end := file.tell() - KEPT) > 0:
             start = max(0, end - 3 * KEPT)

@@ -26,17 +26,17 @@ if TYPE_CHECKING:
 
 
 _READS: Final = frozenset({"read", "list", "scan"})
-_LONG: Final = 32 << 10  # bytes of JSON; to hash 2,000 values of 16 bytes takes 4 ms
+_LONG: Final = 32 << 10  # bytes of JSON; hashing 2,000 values of 16 bytes takes 4 ms
 Entries = tuple[bytes, bytes]
-"""The lines of a request and of its response. Each is empty if it is not due, or the device filters it out."""
+"""The request entry and the response entry. Each is empty if it is not due, or if the device filters it out."""
 
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """The JSON that all entries with the same token, policy decision, mount and operation share.
+    """The JSON fragments shared by all entries with the same token, policy decision, mount and operation.
 
-    It is cached by the identity of these objects, so they must exist as long as it does (``keeps_alive``). Of a mount,
-    this is only its entry: the mount itself would keep all of a deleted namespace in memory.
+    Frames are cached by the ``id`` of these objects, so ``keeps_alive`` holds references to them. For a mount it holds
+    only the mount entry, because the mount itself would keep a whole deleted namespace in memory.
     """
 
     keeps_alive: tuple[object, ...]
@@ -62,34 +62,36 @@ class Recorder(Protocol):
 
 @dataclass(slots=True, eq=False)
 class Record:
-    """The data that is known about a request so far. The pipeline adds to it, and the entries are created from it."""
+    """The audit data of one request. The pipeline fills it in, and the audit entries are formatted from it."""
 
     _broker: Recorder
     incoming: Incoming
     _tenant: Tenant
     op: str
     namespace: Namespace
-    _placed: bool = False  # whether mount and namespace are known
+    _placed: bool = False  # whether the mount and the namespace have been resolved
     mount: Mount | None = None
     token: TokenEntry | None = None
     decision: Decision | None = None
     began: float = 0.0  # when the handler started, in seconds since the epoch
     response: Response | None = None
     error: CaveauError | None = None  # instead of a response
-    gone: bool = False  # whether there will be neither a response nor an error
+    gone: bool = False  # whether the request ended with neither a response nor an error
     given: TokenEntry | None = None  # the token in the response
-    data_json: bytes = b""  # of the response's data, if it is short
+    data_json: bytes = b""  # the serialized response data, if it is small
     texts: dict[object, tuple[Frame, bytes]] | None = (
-        None  # by formatter: the request's part, until there is a response
+        None  # by formatter: the request's JSON, kept for the response entry
     )
-    lines: dict[object, Entries] | None = None  # by formatter, if they were created in advance
-    asked: list[Group] | None = None  # the groups of the request's entry, after it is written
-    answered: list[Group] | None = None  # the groups of the response's entry
+    lines: dict[object, Entries] | None = None  # by formatter, if they were formatted in advance
+    asked: list[Group] | None = None  # the write groups of the request entry, once it is queued
+    answered: list[Group] | None = None  # the write groups of the response entry
 
     @classmethod
     def of_the_first_device(cls, broker: Recorder, req: CoreRequest) -> Record:
-        """Create the record of the request that enables the first device. The request itself could not be recorded, but
-        its response is."""
+        """Create the record for the request that enables the first audit device.
+
+        No device existed when the request arrived, so only its response is audited.
+        """
         record = cls(broker, req.incoming, req.tenant, req.op, req.tenant.namespace)
         record.found(req, req.permissions.allow(req.op, req.acl_path))
         record.asked = []
@@ -98,58 +100,63 @@ class Record:
     # Methods for the pipeline
 
     def found(self, req: CoreRequest, decision: Decision | None) -> None:
+        """Record the token, policy decision, operation, mount and namespace of a routed request."""
         self.token, self.decision, self.op, self.mount = req.token, decision, req.op, req.mount
         self.namespace, self._placed = req.tenant.namespace, True
 
     def begins(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
-        """Called before the handler runs. Returns whether it must first wait for ``recorded``, because it ``changes``
-        something.
+        """Mark the start of the handler. Returns whether the caller must first await ``write_and_wait``.
 
-        For a request that only reads, both entries are written together with the response.
+        That is required if the request ``changes`` state. For a read, both entries are written together with the
+        response.
         """
         self.found(req, decision)
-        if self.asked is not None:  # the handler runs again
+        if self.asked is not None:  # the handler is being retried
             return False
         self.began = self._tenant.clock.time()
-        changes = changes and self.incoming.path != "sys/seal"  # sealing must work even if no device does
+        changes = changes and self.incoming.path != "sys/seal"  # sealing must work even if all devices fail
         if not changes and self.op not in _READS:
-            if self.incoming.large:  # its entry is created in ``recorded``, in another thread
+            if self.incoming.large:  # its entry is formatted in a thread, by ``write_and_wait``
                 return True
             self._post()
         return changes
 
     def recorded(self) -> Awaitable[None]:
-        """Wait until the entries that the request needs at this point are recorded. Raises AuditFailed."""
+        """Write the outstanding entries and wait until a device has recorded them. Raises AuditFailed if none could."""
         return self._broker.recorded(self)
 
     def broken_off(self) -> None:
-        """The request ended without an answer."""
+        """Queue the request entry of a request that ended without a response, unless it is already queued."""
         if self.asked is None and not self.ended and not self._broker.closed:
             self.gone = True
             self._post()
 
     def _post(self) -> None:
+        """Queue the outstanding entries and schedule a flush, without waiting for it."""
         self._broker.turn()
         self._broker.post(self)
 
     def place(self) -> None:
-        """Find the mount and namespace of a request that failed before it was routed."""
+        """Resolve the mount and the namespace of a request that failed before it was routed."""
         if self._placed:
             return
         incoming, tenant = self.incoming, self._tenant
-        found = None if incoming.namespace else tenant.router.match(incoming.path)
-        self.mount = found[0] if found else None
+        match = None if incoming.namespace else tenant.router.match(incoming.path)
+        self.mount = match[0] if match else None
         self.namespace = tenant.namespaces.at(incoming.namespace) or tenant.namespace
 
     # Data for the entries
 
     def is_large(self) -> bool:
-        """Whether the next entry has so much data that others would have to wait while it is hashed."""
+        """Return whether the next entry has so much data that hashing it would block the event loop.
+
+        Small response data is cached in ``data_json`` as a side effect.
+        """
         if self.incoming.large:
             return True
         data = self.response.data if self.response is not None else self.incoming.data if self.asked is None else None
         try:
-            text = orjson.dumps(data)  # takes no time compared with hashing
+            text = orjson.dumps(data)  # negligible compared with hashing
         except TypeError:  # such as a very long number
             return False
         if len(text) <= _LONG and self.response is not None:
@@ -158,18 +165,19 @@ class Record:
 
     @property
     def ended(self) -> bool:
+        """Whether the request has a response or an error."""
         return self.response is not None or self.error is not None
 
     @property
     def refusal(self) -> CaveauError | None:
-        """The error because of which the handler did not run, for the entry of the request."""
+        """The error that prevented the handler from running, which the request entry shows."""
         if self.began or isinstance(self.error, UnsupportedPath | UnsupportedOperation):  # Vault detects these later
             return None
         return self.error
 
     @property
     def headers(self) -> Mapping[str, bool]:
-        """Names of the request headers to record, each with whether its values are hashed."""
+        """The names of the request headers to audit, each mapped to whether its values are hashed."""
         return self._broker.headers
 
     @property

@@ -13,8 +13,11 @@ from .options import Options
 
 
 class SocketDevice(datagrams.Connected):
-    """``seconds`` is the timeout for connecting and for writing, each. ``most``: bytes of a datagram; 0: the system's
-    limit."""
+    """Writes audit entries to a TCP, UDP or Unix socket.
+
+    ``timeout`` applies separately to connecting and to writing. ``max_bytes`` limits the size of a datagram; with 0,
+    only the system's limit applies.
+    """
 
     def __init__(self, kind: str, address: str, seconds: float, most: int = 0) -> None:
         self._kind, self._address, self._seconds, self._most = kind, address, seconds, most
@@ -23,25 +26,26 @@ class SocketDevice(datagrams.Connected):
     def from_options(cls, options: Options) -> Self:
         address = options.text("address", None)
         kind = options.text("socket_type", "tcp", choices=("tcp", "udp", "unix"))
-        seconds = options.seconds("write_timeout", 2.0, least=0.001, most=3.0)
-        most = datagrams.message_bytes(options) if kind == "udp" else 0
+        timeout = options.seconds("write_timeout", 2.0, least=0.001, most=3.0)
+        max_bytes = datagrams.message_bytes(options) if kind == "udp" else 0
         options.finish()
         if kind != "unix":
             host_and_port(address)
-        return cls(kind, address, seconds, most)
+        return cls(kind, address, timeout, max_bytes)
 
     def open(self) -> None:
         self.close()
         if self._kind == "unix":
             self.connect([(socket.AF_UNIX, socket.SOCK_STREAM, self._address)], self._seconds)
         elif self._kind == "udp":
-            found = socket.getaddrinfo(*host_and_port(self._address), type=socket.SOCK_DGRAM)
-            self.connect([(family, kind, address) for family, kind, _, _, address in found], self._seconds)
+            addresses = socket.getaddrinfo(*host_and_port(self._address), type=socket.SOCK_DGRAM)
+            self.connect([(family, kind, address) for family, kind, _, _, address in addresses], self._seconds)
         else:
             self._socket = socket.create_connection(host_and_port(self._address), self._seconds)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
     def write(self, entries: Sequence[bytes]) -> None:
+        """Send the entries, reconnecting once if the connection has failed. A timeout is not retried."""
         if self._socket is None or self._is_gone(self._socket):
             self.open()
         try:
@@ -66,7 +70,7 @@ class SocketDevice(datagrams.Connected):
             raise
 
     def _is_gone(self, peer: socket.socket) -> bool:
-        """Whether the other side has closed the connection. Data written after that would be lost without an error."""
+        """Return whether the peer has closed the connection. Data written after that would be lost silently."""
         if self._kind == "udp":
             return False
         peer.setblocking(False)
@@ -81,7 +85,7 @@ class SocketDevice(datagrams.Connected):
 
 
 def host_and_port(address: str) -> tuple[str, int]:
-    """Parse ``host:port`` or ``[v6]:port``. Raises InvalidRequest."""
+    """Parse ``host:port`` or ``[ipv6]:port``. Raises InvalidRequest if the address is malformed."""
     host, colon, port = address.rpartition(":")
     if not colon or not host or not is_port(port):
         raise InvalidRequest(f"address {address[:128]!r} is not HOST:PORT")

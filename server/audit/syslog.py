@@ -23,8 +23,11 @@ _SECONDS: Final = 2.0
 
 
 class SyslogDevice(datagrams.Connected):
-    """Sends one message per entry, or several if it is long. ``address`` is the daemon's socket; empty for the default
-    one. ``most`` is the maximum size of a message in bytes; 0 for the system's limit."""
+    """Sends each entry as one syslog message, or as several if it is long.
+
+    ``address`` is the daemon's socket, or empty for the default. ``max_bytes`` limits the size of a message; with 0,
+    only the system's limit applies.
+    """
 
     def __init__(self, facility: int, tag: str, address: str = "", most: int = 0) -> None:
         self._head = f"<{facility << 3 | _INFO}>{tag}[{os.getpid()}]: ".encode()
@@ -34,17 +37,17 @@ class SyslogDevice(datagrams.Connected):
     def from_options(cls, options: Options) -> Self:
         facility = options.text("facility", "AUTH").upper()
         tag = options.text("tag", "vault")
-        address, most = options.text("address"), datagrams.message_bytes(options)
+        address, max_bytes = options.text("address"), datagrams.message_bytes(options)
         options.finish()
         if facility not in _FACILITIES:
             raise InvalidRequest(f"unknown facility; use one of: {', '.join(_FACILITIES)}")
         if not (tag.isascii() and tag.isprintable() and len(tag) <= 64) or set(tag) & set(" :[]"):
             raise InvalidRequest("tag: at most 64 printable ASCII characters, no spaces, colons or brackets")
-        return cls(_FACILITIES[facility], tag, address, most)
+        return cls(_FACILITIES[facility], tag, address, max_bytes)
 
     def open(self) -> None:
         self.close()
-        address = self._address or next((each for each in _SOCKETS if Path(each).exists()), _SOCKETS[0])
+        address = self._address or next((path for path in _SOCKETS if Path(path).exists()), _SOCKETS[0])
         self.connect([(socket.AF_UNIX, kind, address) for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)], _SECONDS)
 
     def write(self, entries: Sequence[bytes]) -> None:

@@ -1,6 +1,6 @@
-"""Gets certificates for the server's own listeners, from an ACME server or from one of its pki mounts.
+"""Obtains certificates for the server's own listeners, from an ACME server or from one of its PKI mounts.
 
-``pair``: the file with a certificate and its key. ``keeper`` renews the certificate in time. ``client`` is an ACME
-client, and ``challenges`` proves to the ACME server that the names belong to this server. ``mount`` uses a pki mount
-instead.
+``pair`` handles the file that holds a certificate and its key. ``renewer`` renews the certificate before it expires.
+``client`` is an ACME client, and ``challenges`` proves control of the names to the ACME server. ``mount`` uses a PKI
+mount instead.
 """

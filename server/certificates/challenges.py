@@ -1,6 +1,7 @@
-"""Answers ACME challenges of type http-01 (RFC 8555, section 8.3) or tls-alpn-01 (RFC 8737).
+"""Responds to ACME challenges of type http-01 (RFC 8555, section 8.3) or tls-alpn-01 (RFC 8737).
 
-http-01 needs another port, which is open only while a certificate is requested. tls-alpn-01 uses the listener itself.
+http-01 needs a separate port, which is open only while a certificate is being requested. tls-alpn-01 uses the listener
+itself.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ _DAY = datetime.timedelta(days=1)
 
 
 class Challenges:
-    """Proofs for the names of a listener. Create them with ``open``."""
+    """Serves the ACME challenge responses for a listener's names. Create it with ``open``."""
 
     def __init__(self, listener: Listener, *, http: bool) -> None:
         self._listener = listener
@@ -43,7 +44,7 @@ class Challenges:
     @classmethod
     @contextlib.asynccontextmanager
     async def open(cls, listener: Listener) -> AsyncIterator[Self]:
-        """Answer challenges until the end of the block."""
+        """Serve challenge responses until the block exits. http-01 is skipped if its port cannot be opened."""
         config, server, self = listener.config, None, cls(listener, http=False)
         if not config.tls_acme_disable_http_challenge:
             host, port = config.tls_acme_challenge_host or None, config.tls_acme_http_challenge_port
@@ -60,8 +61,10 @@ class Challenges:
                 server.close()
 
     async def show(self, challenges: Mapping[str, str], name: str, thumbprint: str) -> str:
-        """Prepare the answer to one of the challenges for ``name``, and return its type. ``challenges`` has their
-        tokens by type. Raises InvalidRequest."""
+        """Provision the response to one of the challenges for ``name``, and return the type of that challenge.
+
+        ``challenges`` maps each offered type to its token. Raises InvalidRequest if none of them can be served.
+        """
         if self._http and (token := challenges.get("http-01")):
             self._answers[f"{_PATH}{token}"] = f"{token}.{thumbprint}"
             return "http-01"
@@ -75,6 +78,7 @@ class Challenges:
         )
 
     async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Serve one http-01 request with the key authorization for its path, or with 404."""
         with contextlib.suppress(OSError, EOFError, TimeoutError, asyncio.LimitOverrunError, ValueError):
             async with asyncio.timeout(_SECONDS):
                 line, _, _ = (await reader.readuntil(b"\r\n\r\n")).partition(b"\r\n")
@@ -87,7 +91,7 @@ class Challenges:
 
 
 def _context(name: str, digest: bytes) -> ssl.SSLContext:
-    """Create a TLS context with the certificate that answers tls-alpn-01 (RFC 8737, section 3)."""
+    """Create a TLS context with the validation certificate for tls-alpn-01 (RFC 8737, section 3)."""
     key, now, subject = new_key(), datetime.datetime.now(datetime.UTC), x509.Name([])
     certificate = (
         builder(subject, subject, key.public_key(), now - _DAY, now + _DAY)

@@ -1,4 +1,4 @@
-"""Certificates from a pki mount of this server. Listeners with the same names, on any node, share one."""
+"""Obtains certificates from a PKI mount of this server. Listeners with the same names, on any node, share one."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ _FOLDER = f"{ROOT.prefix}sys/certificate/"
 
 
 async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Pair:
-    """Get a certificate for ``names`` from the mount at ``path``. Raises CaveauError."""
+    """Return the shared certificate for ``names``, or issue a new one from the mount at ``path`` if it is due.
+
+    Raises CaveauError on failure, for example if the server is sealed, or if a standby would have to issue it.
+    """
     if tenant is None:
         raise Unavailable("the server is sealed")
     key = _FOLDER + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
@@ -43,27 +46,34 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Pair
 
 
 async def possible(tenant: Tenant | None, path: str, names: Sequence[str]) -> Sequence[str]:
-    """Return those of ``names`` that the issuer of the mount at ``path`` may certify; all if there is none or it is
-    unknown. After a restore on a machine with another name, clients could not connect at all without a certificate."""
+    """Return the ``names`` that the name constraints of the mount's issuer permit.
+
+    All names are returned if none is permitted or the issuer is unknown. Filtering matters after a restore on a machine
+    with a different name, where clients could not connect at all without a certificate.
+    """
     if tenant is None:
         return names
     try:
         issuer = x509.load_pem_x509_certificate(
             (await _mount(tenant.router, path).ask(tenant.store, "read", "ca/pem")).body or b""
         )
-        limits = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
+        constraints = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
     except (CaveauError, ValueError, x509.ExtensionNotFound):
         return names
-    return [each for each in names if not forbidden(_kinds(each), limits)] or names
+    return [name for name in names if not forbidden(_kinds(name), constraints)] or names
 
 
 def _kinds(name: str) -> dict[type[x509.GeneralName], list[Any]]:
-    return {type(each): [each.value] for each in alternative_names([name])}
+    """Return ``name`` keyed by its X.509 general name type, as the name constraints check expects."""
+    return {type(general_name): [general_name.value] for general_name in alternative_names([name])}
 
 
 async def is_refused(tenant: Tenant | None, path: str, pair: Pair) -> bool:
-    """Return whether clients refuse the certificate because of a change in the mount at ``path``: it was revoked, or
-    the issuer that signed it was replaced. They also refuse one from when the clock was ahead."""
+    """Return whether clients would reject a certificate that the mount at ``path`` issued.
+
+    They would if it was revoked, if its issuer was replaced, or if it is not valid yet because the clock was ahead when
+    it was issued.
+    """
     if tenant is None or not pair.was_requested:
         return False
     if pair.certificate.not_valid_before_utc.timestamp() > tenant.clock.time():
@@ -71,15 +81,15 @@ async def is_refused(tenant: Tenant | None, path: str, pair: Pair) -> bool:
     number = pair.certificate.serial_number
     serial = number.to_bytes((number.bit_length() + 7) // 8).hex(":")
     try:
-        ask = partial(_mount(tenant.router, path).ask, tenant.store)
-        with contextlib.suppress(NotFound):  # the mount is another one than before
-            if (await ask("read", f"cert/{serial}")).data["revocation_time"]:
+        call_mount = partial(_mount(tenant.router, path).ask, tenant.store)
+        with contextlib.suppress(NotFound):  # the mount has been replaced
+            if (await call_mount("read", f"cert/{serial}")).data["revocation_time"]:
                 return True
-        ids = (await ask("list", "issuers")).data["keys"]
-        issuers = [(await ask("read", f"issuer/{id_}/pem")).body or b"" for id_ in ids]
+        ids = (await call_mount("list", "issuers")).data["keys"]
+        issuers = [(await call_mount("read", f"issuer/{issuer_id}/pem")).body or b"" for issuer_id in ids]
     except CaveauError:
         return False
-    return not any(_signed(x509.load_pem_x509_certificate(each), pair.certificate) for each in issuers)
+    return not any(_signed(x509.load_pem_x509_certificate(issuer_pem), pair.certificate) for issuer_pem in issuers)
 
 
 def _signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
@@ -91,21 +101,23 @@ def _signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
 
 
 def _mount(router: Router, path: str) -> Mount:
-    """Raises InvalidRequest if there is none."""
-    where = f"{path.strip('/')}/"
-    if (mount := router.get(where)) is None:
-        raise InvalidRequest(f"nothing is mounted at {where}")
+    """Return the mount at ``path``. Raises InvalidRequest if there is none."""
+    mount_point = f"{path.strip('/')}/"
+    if (mount := router.get(mount_point)) is None:
+        raise InvalidRequest(f"nothing is mounted at {mount_point}")
     return mount
 
 
 async def _sign(tenant: Tenant, path: str, request: Request, key: str) -> Pair:
-    """Request a certificate as a client would, so that the audit log has it. The pair is stored at ``key`` in the same
-    transaction."""
+    """Have the mount sign a CSR through the normal request pipeline, so that the request is audited.
+
+    The certificate and its key are stored at ``key`` in the same transaction.
+    """
     mount = _mount(tenant.router, path)
     if not (issuer := (await mount.ask(tenant.store, "read", "ca/pem")).body):
         raise InvalidRequest(f"{mount.point} has no issuer yet")
-    left = x509.load_pem_x509_certificate(issuer).not_valid_after_utc.timestamp() - tenant.clock.time()
-    if left <= 0:
+    issuer_ttl = x509.load_pem_x509_certificate(issuer).not_valid_after_utc.timestamp() - tenant.clock.time()
+    if issuer_ttl <= 0:
         raise InvalidRequest(f"the default issuer of {mount.point} has expired: create another one")
     csr = request.csr.public_bytes(Encoding.PEM).decode()
     incoming = Incoming(
@@ -113,12 +125,13 @@ async def _sign(tenant: Tenant, path: str, request: Request, key: str) -> Pair:
         "update",
         f"{mount.point}sign-verbatim",
         token=await tenant.own_token("certificate", _TOKEN_SECONDS),
-        data={"csr": csr, "ttl": int(min(left, _SECONDS))},
+        data={"csr": csr, "ttl": int(min(issuer_ttl, _SECONDS))},
         remote_address="127.0.0.1",
-        also_store=lambda view, answer: view.put(key, _answered(request, answer).pem),
+        also_store=lambda view, response: view.put(key, _answered(request, response).pem),
     )
     return _answered(request, await tenant.hooks.handle(incoming))
 
 
-def _answered(request: Request, answer: Response) -> Pair:
-    return request.answered("\n".join((answer.data["certificate"], *answer.data.get("ca_chain", ()))))
+def _answered(request: Request, response: Response) -> Pair:
+    """Combine the request's key with the certificate and CA chain from the mount's response."""
+    return request.answered("\n".join((response.data["certificate"], *response.data.get("ca_chain", ()))))

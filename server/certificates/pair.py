@@ -1,4 +1,4 @@
-"""A certificate with its chain and its key, in one PEM file. The first line tells who issued it."""
+"""A certificate with its chain and its key, in one PEM file whose first line records where it was issued."""
 
 from __future__ import annotations
 
@@ -26,6 +26,8 @@ _YEAR = datetime.timedelta(days=365)
 
 @dataclass(frozen=True, slots=True)
 class Pair:
+    """A certificate, its chain and its private key, as PEM."""
+
     pem: bytes
 
     @classmethod
@@ -48,7 +50,7 @@ class Pair:
 
     @property
     def was_requested(self) -> bool:
-        """Whether Caveau has requested the certificate. A user may have put another one in its place."""
+        """Whether Caveau requested this certificate, as opposed to one that an operator put in its place."""
         return self.pem.startswith(_SOURCE)
 
     @property
@@ -57,34 +59,43 @@ class Pair:
         return self.certificate.fingerprint(hashes.SHA256()).hex(":").upper()
 
     def renewal(self, names: Sequence[str], directory: str) -> float:
-        """Return when to replace the certificate, in seconds since the epoch. 0 (now) if it does not cover all
-        ``names``, or another ``tls_acme_ca_directory`` issued it."""
+        """Return when the certificate is due for renewal, in seconds since the epoch.
+
+        Returns 0 (immediately) if it is temporary, does not cover all ``names``, or came from a different
+        ``directory``.
+        """
         source = self.pem.partition(b"\n")[0]
         if source.startswith(_SOURCE) and source != _source(directory):
             return 0.0
         certificate = self.certificate
         try:
-            own = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            certified_names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         except x509.ExtensionNotFound:
             return 0.0
-        if self.is_temporary or not {*alternative_names(names)} <= {*own}:
+        if self.is_temporary or not {*alternative_names(names)} <= {*certified_names}:
             return 0.0
-        begun, ends = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
-        return begun + _RENEW_AFTER * (ends - begun)
+        not_before, not_after = (
+            certificate.not_valid_before_utc.timestamp(),
+            certificate.not_valid_after_utc.timestamp(),
+        )
+        return not_before + _RENEW_AFTER * (not_after - not_before)
 
 
 def write(path: str | Path, pem: bytes) -> None:
-    """Replace a file, and create its folder if it is missing. Only this user can read them. Raises OSError."""
+    """Replace a file, creating its directory if necessary. Both are private to this user. Raises OSError on failure."""
     Path(path).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_private(Path(path), pem)
 
 
 def _source(directory: str) -> bytes:
+    """Return the first line of a pair's file, which records the ACME directory or mount that issued it."""
     return _SOURCE + directory.strip("/").encode()
 
 
 class Request:
-    """A new key, and a certificate signing request for ``names``. ``directory``: who is asked to sign it."""
+    """A new key and a certificate signing request for ``names``. ``directory`` is the ACME directory or mount to sign
+    it.
+    """
 
     def __init__(self, names: Sequence[str], directory: str) -> None:
         self._directory = directory
@@ -99,23 +110,26 @@ class Request:
         )
 
     def answered(self, chain: str) -> Pair:
-        """Combine the key with its certificate. ``chain`` is in PEM. Raises ValueError if the certificate is for
-        another key."""
+        """Combine the key with the issued PEM ``chain``. Raises ValueError if the certificate is for a different
+        key.
+        """
         if x509.load_pem_x509_certificate(chain.encode()).public_key() != self._key.public_key():
             raise ValueError("the certificate is not for the key that was sent")
         return Pair(b"\n".join([_source(self._directory), chain.strip().encode(), key_pem(self._key)]))
 
 
 def provide(listener: ListenerConfig) -> Pair:
-    """Return the certificate of a listener, or create a temporary one if it has none yet. Raises ConfigError."""
+    """Load a listener's certificate, or create and store a temporary one. Raises ConfigError if it cannot be
+    written.
+    """
     if (pair := Pair.read(listener.tls_cert_file)) is None:
         pair = _temporary(listener.tls_acme_domains)
         try:
             write(listener.tls_cert_file, pair.pem)
         except OSError as error:
-            where = f"{listener.origin}: " if listener.origin else ""
+            prefix = f"{listener.origin}: " if listener.origin else ""
             raise ConfigError(
-                f"{where}{listener.tls_cert_file} cannot be written: {error.strerror}; set tls_acme_cache_path to a "
+                f"{prefix}{listener.tls_cert_file} cannot be written: {error.strerror}; set tls_acme_cache_path to a "
                 "folder for the certificate and its key"
             ) from None
     return pair

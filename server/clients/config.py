@@ -13,12 +13,16 @@ CHOICES: Final = ("default", "enable", "disable")
 
 @dataclass(frozen=True, slots=True)
 class ClientCounting(StoredRecord):
-    """``enabled`` is one of CHOICES. By default, clients are not counted, as in Vault's community edition.
-    ``retention_months``: how long the counts are kept."""
+    """The stored settings of client counting.
+
+    ``enabled`` is one of CHOICES. By default, clients are not counted, as in Vault's community edition.
+    ``retention_months`` is how long the counts are kept.
+    """
 
     enabled: str = "default"
     retention_months: int = 48
 
     @property
     def on(self) -> bool:
+        """Whether clients are counted."""
         return self.enabled == "enable"

@@ -1,7 +1,7 @@
-"""Notes which clients send requests, and stores each of them once a month.
+"""Tracks which clients send requests, and stores each of them once a month.
 
-The active node stores them. Standbys and worker processes have the active node answer the first request of each client
-in a month, which counts the client there. So all processes only remember whom they have seen.
+Only the active node stores them. Standbys and worker processes forward each client's first request of the month to the
+active node, which counts the client. Every process therefore only needs a cache of the clients it has seen.
 """
 
 from __future__ import annotations
@@ -28,20 +28,23 @@ from .ledger import Client, Kind, later, month_of, start_of
 _log = logging.getLogger(__name__)
 _Who = tuple[str | tuple[str, ...], str]
 
-_SAVE_AFTER: Final = 2.0  # seconds; the longer, the more clients are stored together
+_SAVE_AFTER: Final = 2.0  # a longer delay batches more clients
 _FORGET_AFTER: Final = 86_400.0
 _FORGET_AGAIN: Final = 60.0  # after a failure
-_AT_ONCE: Final = 500  # clients in a transaction
-_MOST: Final = 100_000  # clients that are remembered
+_AT_ONCE: Final = 500  # clients per transaction
+_MOST: Final = 100_000
 _NOT_CLIENTS: Final = frozenset({ROOT_POLICY, WRAPPING_POLICY, CONTROL_POLICY})
 
 
 class ClientCounter:
+    """Counts distinct clients per month, and deletes counts that are past the retention period."""
+
     def __init__(self, namespaces: Namespaces, current_config: Callable[[], ClientCounting]) -> None:
         self._namespaces, self._clock, self._current_config = namespaces, namespaces.clock, current_config
         self._seen: set[_Who] = set()
         self._ends = 0.0  # when the month ends, in seconds since the epoch
-        self._new: list[Client | tuple[TokenEntry, float]] = []  # not stored yet; tokens with the time of the request
+        # not stored yet; a token is paired with the request time
+        self._new: list[Client | tuple[TokenEntry, float]] = []
         self._saving = asyncio.Lock()
         self._tasks = tasks.Group()
         if namespaces.active:
@@ -57,20 +60,26 @@ class ClientCounter:
         await tasks.end(*self._tasks)
 
     def note(self, token: TokenEntry, *, here: bool = False) -> None:
-        """Count the client of a permitted request. Unless it has to be answered ``here``, raises NeedsLeader on a node
-        that is not active if the client may be new."""
-        who = token.entity_id or token.policies, token.namespace
-        if who not in self._seen or self._clock.time() >= self._ends:
-            self._first(who, token, here=here)
+        """Count the client of an authorized request.
 
-    def _first(self, who: _Who, token: TokenEntry, *, here: bool) -> None:
+        On a node that is not active, raises NeedsLeader if the client may be new, unless the request is ``local_only``
+        and cannot be forwarded.
+        """
+        client_key = token.entity_id or token.policies, token.namespace
+        if client_key not in self._seen or self._clock.time() >= self._ends:
+            self._first(client_key, token, here=here)
+
+    def _first(self, client_key: _Who, token: TokenEntry, *, here: bool) -> None:
+        """Handle a client that is not in this month's cache: queue it for storage, or raise NeedsLeader on a
+        standby.
+        """
         now, active = self._clock.time(), self._namespaces.active
         if now >= self._ends or len(self._seen) >= _MOST:
             self._seen.clear()
             self._ends = start_of(later(month_of(now), 1))
         if here and not active:
             return
-        self._seen.add(who)
+        self._seen.add(client_key)
         if not _NOT_CLIENTS.isdisjoint(token.policies):
             return
         if not active:
@@ -78,12 +87,15 @@ class ClientCounter:
         self._add((token, now))
 
     def note_certificate(self, namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
-        """Count whoever got a certificate for these names over ACME, without a token. Only on the active node."""
+        """Count an ACME client, which has no token and is identified by its certificate's names. Call only on the
+        active node.
+        """
         digest, now = hashlib.sha256("\n".join(sorted(names)).encode()).digest(), self._clock.time()
-        id_ = f"pki-acme.{b64encode(digest).decode()}"
-        self._add(Client(id_, "pki-acme", namespace.id, accessor, now, now))
+        client_id = f"pki-acme.{b64encode(digest).decode()}"
+        self._add(Client(client_id, "pki-acme", namespace.id, accessor, now, now))
 
     def _add(self, client: Client | tuple[TokenEntry, float]) -> None:
+        """Queue a client for storage, and schedule a save if the queue was empty."""
         self._new.append(client)
         if len(self._new) == 1:
             self._tasks.begin(self._save_soon(), "store clients")
@@ -93,11 +105,15 @@ class ClientCounter:
         await self.save()
 
     async def save(self) -> None:
+        """Store the queued clients in batches. If a batch fails, its clients are counted again on their next
+        request.
+        """
         async with self._saving:
             while self._new:
-                some, self._new = self._new[:_AT_ONCE], self._new[_AT_ONCE:]
+                batch, self._new = self._new[:_AT_ONCE], self._new[_AT_ONCE:]
                 clients = [
-                    each if isinstance(each, Client) else await _client(self._namespaces, *each) for each in some
+                    pending if isinstance(pending, Client) else await _client(self._namespaces, *pending)
+                    for pending in batch
                 ]
                 try:
                     await self._namespaces.store.run(ledger.add, ATTEMPTS, clients)
@@ -106,12 +122,13 @@ class ClientCounter:
                     self._seen.clear()
 
     async def forget(self) -> None:
-        """Delete what is older than the configured time."""
+        """Delete the client data that is older than the retention period."""
         months = self._current_config().retention_months
         oldest = later(month_of(self._clock.time()), -months if months else 1)
         await ledger.forget(self._namespaces.store, oldest)
 
     def forget_soon(self) -> None:
+        """Start deleting expired client data in the background."""
         self._tasks.begin(self._forget(), "forget clients")
 
     async def _forget(self) -> None:
@@ -124,10 +141,11 @@ class ClientCounter:
 
 
 async def _client(namespaces: Namespaces, token: TokenEntry, time: float) -> Client:
+    """Build the client record for a token, attributed to the auth mount that issued it."""
     accessor = ""
     with suppress(PermissionDenied, NotFound):  # the namespace was deleted in the meantime
-        home = await namespaces.tenant(namespaces.of_token(token))
-        if found := home.router.match(token.path):
-            accessor = found[0].entry.accessor
+        tenant = await namespaces.tenant(namespaces.of_token(token))
+        if match := tenant.router.match(token.path):
+            accessor = match[0].entry.accessor
     kind: Kind = "entity" if token.entity_id else "non-entity-token"
     return Client(token.client_id, kind, token.namespace or ROOT.id, accessor, token.creation_time, time)

@@ -1,8 +1,8 @@
-"""What is stored about clients.
+"""Storage for client counts.
 
-Each client has a record with the months in which it was here. Each month has counts, grouped by where the clients came
-from, and by the month in which they had been here before. The counts alone therefore give the number of different
-clients in any period: those that had not been here since its beginning.
+Each client has a record of the months in which it was active. Each month has counts, grouped by the clients' origin and
+by the month in which they were previously active. The counts alone therefore give the number of distinct clients in any
+period: those whose previous activity was before its start.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from ...storage.clearing import STEP
 from ...storage.store import ATTEMPTS, Store
 
 Month = str
-"""A month of the calendar in UTC, such as ``2026-01``, which sorts by time."""
+"""A calendar month in UTC, such as ``2026-01``. These strings sort chronologically."""
 Kind = Literal["entity", "non-entity-token", "pki-acme"]
 
 CLIENTS: Final = "core/clients/seen/"
@@ -31,8 +31,10 @@ _PAGE: Final = 1000
 
 
 class Client(NamedTuple):
-    """A client that was here at ``time``, with a token that was created at ``token_time`` (seconds since the epoch).
-    ``accessor`` is that of the mount from which it came, and ``namespace`` the id of the namespace."""
+    """A client that was active at ``time``, with a token created at ``token_time`` (both in seconds since the epoch).
+
+    ``accessor`` identifies the mount through which it authenticated, and ``namespace`` is the namespace ID.
+    """
 
     id: str
     kind: Kind
@@ -43,7 +45,7 @@ class Client(NamedTuple):
 
 
 class Group(NamedTuple):
-    """Where clients came from, and the month in which they had been here before; empty if they are new."""
+    """The key of a count: the clients' origin and kind, and their previous active month (empty for new clients)."""
 
     namespace: str
     accessor: str
@@ -53,7 +55,7 @@ class Group(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Seen(StoredRecord):
-    """The record of a client: for each month in which it was here, the last fields of ``Client`` for the first time."""
+    """A stored client. ``months`` maps each active month to the accessor, token time and time of its first request."""
 
     id: str
     kind: Kind
@@ -69,7 +71,7 @@ class _Counts(StoredRecord):
 
 
 async def add(view: View, clients: Iterable[Client]) -> None:
-    """Count clients in the months in which they were here, unless they are counted there already."""
+    """Count each client in the month of its activity, unless it is already counted for that month."""
     counts: dict[Month, Counter[Group]] = {}
     for client in clients:
         month, key = month_of(client.time), CLIENTS + client.id.replace("/", "_")
@@ -79,8 +81,8 @@ async def add(view: View, clients: Iterable[Client]) -> None:
             continue
         if month not in counts:
             counts[month] = await read(view, month)
-        before = max((each for each in seen.months if each < month), default="")
-        counts[month][Group(client.namespace, client.accessor, client.kind, before)] += 1
+        previous_month = max((active_month for active_month in seen.months if active_month < month), default="")
+        counts[month][Group(client.namespace, client.accessor, client.kind, previous_month)] += 1
         months = {**seen.months, month: (client.accessor, client.token_time, client.time)}
         view.put(key, replace(seen, months=months).dump())
     for month, groups in counts.items():
@@ -88,32 +90,35 @@ async def add(view: View, clients: Iterable[Client]) -> None:
 
 
 async def read(view: ReadView, month: Month) -> Counter[Group]:
-    """The number of clients in a month."""
+    """Return a month's client counts, by group."""
     raw = await view.get(MONTHS + month)
     if not raw:
         return Counter()
-    return Counter({Group(*each[:4]): each[4] for each in _Counts.load(raw).groups})
+    return Counter({Group(*row[:4]): row[4] for row in _Counts.load(raw).groups})
 
 
 async def months(view: ReadView) -> list[Month]:
+    """Return the months that have counts, in order."""
     return sorted(await view.list(MONTHS))
 
 
 async def between(view: ReadView, first: Month, last: Month) -> AsyncIterator[Client]:
-    """All clients of a period, each with its first appearance there."""
-    after, slices = "", Slices()
+    """Yield each client that was active from ``first`` to ``last`` inclusive, with its first activity in that
+    period.
+    """
+    after, yielder = "", Slices()
     while names := await view.list(CLIENTS, after, _PAGE):
         after = names[-1]
         for name in names:
             if raw := await view.get(CLIENTS + name):  # it may have just been deleted
                 seen = _Seen.load(raw)
-                if here := [month for month in seen.months if first <= month <= last]:
-                    yield Client(seen.id, seen.kind, seen.namespace, *seen.months[min(here)])
-            await slices.next()
+                if active_months := [month for month in seen.months if first <= month <= last]:
+                    yield Client(seen.id, seen.kind, seen.namespace, *seen.months[min(active_months)])
+            await yielder.next()
 
 
 async def forget(store: Store, oldest: Month) -> None:
-    """Delete all that is only about months before ``oldest``."""
+    """Delete the counts of months before ``oldest``, and the clients that have not been active since then."""
     old = [month for month in await months(store) if month < oldest]
     after = ""
     while old and (names := await store.list(CLIENTS, after, STEP)):
@@ -125,6 +130,7 @@ async def forget(store: Store, oldest: Month) -> None:
 
 
 async def _forget_clients(txn: View, names: list[str], oldest: Month) -> None:
+    """Delete those of the named clients whose last activity was before ``oldest``."""
     for name in names:
         raw = await txn.get(CLIENTS + name)
         if raw and max(_Seen.load(raw).months) < oldest:
@@ -132,16 +138,16 @@ async def _forget_clients(txn: View, names: list[str], oldest: Month) -> None:
 
 
 def month_of(seconds: float) -> Month:
-    """The month of a time, in seconds since the epoch."""
+    """Return the UTC month that contains a time given in seconds since the epoch."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m").rjust(7, "0")
 
 
 def start_of(month: Month) -> float:
-    """When a month begins, in seconds since the epoch."""
+    """Return the start of a month, in seconds since the epoch."""
     return datetime.fromisoformat(f"{month}-01T00:00:00+00:00").timestamp()
 
 
 def later(month: Month, months: int) -> Month:
-    """The month that is this many months after ``month``, or before it if the number is negative."""
+    """Return ``month`` shifted by a number of months, which may be negative."""
     number = max(12, int(month[:4]) * 12 + int(month[5:]) - 1 + months)
     return f"{number // 12:04}-{number % 12 + 1:02}"

@@ -1,4 +1,4 @@
-"""Reports about clients, in Vault's format."""
+"""Client count reports, in Vault's format."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ _FIELDS: Final[Mapping[Kind, str]] = {
 
 
 class Report:
-    """``namespaces``: those of which the report may tell, by id. ``origins``: the mounts, by accessor. ``limit``: how
-    many namespaces are shown, those with the most clients; 0 for all."""
+    """Builds client count reports.
+
+    ``namespaces`` are those that the report may include, by ID, and ``origins`` are the mounts, by accessor. ``limit``
+    restricts the report to that many namespaces with the most clients; 0 includes all.
+    """
 
     def __init__(self, namespaces: Mapping[str, Namespace], origins: Mapping[str, MountEntry], limit: int = 0) -> None:
         self._namespaces, self._origins, self._limit = namespaces, origins, limit
 
     def of_period(self, months: Mapping[Month, Counter[Group]]) -> dict[str, Any]:
-        """The clients of successive months. Each client counts once in the totals."""
+        """Build the report for consecutive months. Each client counts once in the totals."""
         first = min(months, default="")
         new = {
             month: Counter({group: count for group, count in groups.items() if group.before < first})
@@ -38,35 +41,41 @@ class Report:
         }
 
     def _month(self, month: Month, groups: Counter[Group], new: Counter[Group]) -> dict[str, Any]:
-        found: dict[str, Any] = {"timestamp": rfc3339(start_of(month))}
+        """Build the report entry for one month, with all its clients and its new ones."""
+        entry: dict[str, Any] = {"timestamp": rfc3339(start_of(month))}
         if not groups:
-            return found | {"counts": None, "namespaces": None, "new_clients": None}
-        return found | self._part(groups) | {"new_clients": self._part(new)}
+            return entry | {"counts": None, "namespaces": None, "new_clients": None}
+        return entry | self._part(groups) | {"new_clients": self._part(new)}
 
     def _part(self, groups: Counter[Group]) -> dict[str, Any]:
+        """Return the total and the per-namespace counts of ``groups``."""
         return {"counts": counts(self._visible(groups)), "namespaces": self._by_namespace(groups)}
 
     def _visible(self, groups: Counter[Group]) -> Counter[Group]:
+        """Return only the groups in namespaces that the report may include."""
         return Counter({group: count for group, count in groups.items() if group.namespace in self._namespaces})
 
     def _by_namespace(self, groups: Counter[Group]) -> list[dict[str, Any]]:
-        found: defaultdict[str, defaultdict[str, Counter[Group]]] = defaultdict(lambda: defaultdict(Counter))
+        """Break the counts down by namespace and mount, largest first, up to the namespace limit."""
+        by_namespace: defaultdict[str, defaultdict[str, Counter[Group]]] = defaultdict(lambda: defaultdict(Counter))
         for group, count in self._visible(groups).items():
-            found[group.namespace][group.accessor][group] += count
-        shown = [
+            by_namespace[group.namespace][group.accessor][group] += count
+        entries = [
             {
-                "namespace_id": id_,
-                "namespace_path": self._namespaces[id_].path,
+                "namespace_id": namespace_id,
+                "namespace_path": self._namespaces[namespace_id].path,
                 "counts": counts(sum(mounts.values(), Counter[Group]())),
                 "mounts": _most_first(
-                    self._mount(accessor) | {"counts": counts(here)} for accessor, here in mounts.items()
+                    self._mount(accessor) | {"counts": counts(mount_groups)}
+                    for accessor, mount_groups in mounts.items()
                 ),
             }
-            for id_, mounts in found.items()
+            for namespace_id, mounts in by_namespace.items()
         ]
-        return _most_first(shown)[: self._limit or None]
+        return _most_first(entries)[: self._limit or None]
 
     def _mount(self, accessor: str) -> dict[str, str]:
+        """Return the path and type of a mount, or placeholders if it was deleted."""
         origin = self._origins.get(accessor)
         if origin is None:
             return {"mount_path": f'deleted mount; accessor "{accessor}"', "mount_type": "deleted mount"}
@@ -78,6 +87,6 @@ def _most_first(parts: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def counts(groups: Counter[Group]) -> dict[str, int]:
-    """The number of clients, together and of each kind. Caveau has no secret syncs."""
+    """Return the number of clients in total and of each kind. Caveau has no secret syncs, so that count is always 0."""
     kinds = {name: sum(n for group, n in groups.items() if group.kind == kind) for kind, name in _FIELDS.items()}
     return kinds | {"clients": groups.total(), "secret_syncs": 0}

@@ -1,4 +1,4 @@
-"""Optional additions to every answer, if the configuration enables them: headers with names, and a line in the log."""
+"""Optional request middleware: the access log, and response headers with the host name and the Raft node ID."""
 
 from __future__ import annotations
 
@@ -22,49 +22,54 @@ _LONGEST_PATH = 1024
 
 
 def handler(edge: Edge, listener: ListenerConfig, config: ServerConfig, node: str = "") -> Handler:
-    """The handler for the requests of a listener. ``node``: the id of this node in a cluster."""
+    """Build a listener's request handler, wrapped in the configured middleware. ``node`` is this node's cluster ID."""
     edge.for_clients = True
-    chosen: Handler = edge.handle
+    wrapped: Handler = edge.handle
     if config.log_requests_level != "off":
-        chosen = _logging(edge, listener, LEVELS[config.log_requests_level])
+        wrapped = _logging(edge, listener, LEVELS[config.log_requests_level])
     if config.enable_response_header_hostname:
-        chosen = _naming(chosen, "X-Vault-Hostname", socket.gethostname())
+        wrapped = _naming(wrapped, "X-Vault-Hostname", socket.gethostname())
     if node and config.enable_response_header_raft_node_id:
-        chosen = _naming(chosen, "X-Vault-Raft-Node-Id", node)
-    return chosen
+        wrapped = _naming(wrapped, "X-Vault-Raft-Node-Id", node)
+    return wrapped
 
 
-def _naming(inner: Handler, header: str, name: str) -> Handler:
+def _naming(inner: Handler, header: str, value: str) -> Handler:
+    """Wrap a handler so that every response has ``header`` set to ``value``."""
+
     async def handle(request: HttpRequest) -> Answer:
-        answer = await inner(request)
-        answer.headers[header] = name
-        return answer
+        response = await inner(request)
+        response.headers[header] = value
+        return response
 
     return handle
 
 
 def _logging(edge: Edge, listener: ListenerConfig, level: int) -> Handler:
+    """Return a handler that passes each request to ``edge`` and logs it at ``level``."""
+
     async def handle(request: HttpRequest) -> Answer:
         request_id = new_request_id()
-        began = time.perf_counter()
-        answer = await edge.handle(request, request_id)
+        started_at = time.perf_counter()
+        response = await edge.handle(request, request_id)
         if _log.isEnabledFor(level):
             line = logs.values(
                 request_id=request_id,
                 request_method=request.method,
                 request_path=request.raw_path.partition("?")[0][:_LONGEST_PATH],
-                status_code=answer.status,
-                duration=f"{(time.perf_counter() - began) * 1000:.3f}ms",
+                status_code=response.status,
+                duration=f"{(time.perf_counter() - started_at) * 1000:.3f}ms",
                 client_address=_client(request, listener),
             )
             _log.log(level, "completed_request", extra=line)
-        return answer
+        return response
 
     return handle
 
 
 def _client(request: HttpRequest, listener: ListenerConfig) -> str:
+    """Return the client address to log, falling back to the peer's if X-Forwarded-For was rejected."""
     try:
         return client_address(request, listener)
-    except InvalidRequest:  # the request was rejected for this address
+    except InvalidRequest:  # the request was rejected because of this header
         return request.protocol.client

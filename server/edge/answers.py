@@ -1,4 +1,4 @@
-"""Responses and errors as HTTP."""
+"""Renders logical responses and errors as HTTP responses."""
 
 from __future__ import annotations
 
@@ -19,12 +19,14 @@ from .parsing import OPERATIONS
 
 
 def methods(operations: Collection[str]) -> str:
+    """Return the HTTP methods for ``operations``, as the value of an Allow header."""
     return ", ".join(method for method, op in OPERATIONS.items() if op in operations)
 
 
-def redirect(method: str, raw: str, query: str) -> Answer:
-    clean = "/ui/" if raw in ("/", "/ui") else "/" + posixpath.normpath(raw).lstrip("/")
-    if raw.endswith("/") and not clean.endswith("/"):
+def redirect(method: str, raw_path: str, query: str) -> Answer:
+    """Build a 307 redirect to the normalized form of a path, or to ``/ui/`` for ``/`` and ``/ui``."""
+    clean = "/ui/" if raw_path in ("/", "/ui") else "/" + posixpath.normpath(raw_path).lstrip("/")
+    if raw_path.endswith("/") and not clean.endswith("/"):
         clean += "/"
     location = f"{clean}?{query}" if query else clean
     if method not in ("GET", "HEAD"):
@@ -35,22 +37,25 @@ def redirect(method: str, raw: str, query: str) -> Answer:
 
 
 def too_long(seconds: float) -> Answer:
-    """The answer to a request that the connection has cancelled."""
+    """Build the 503 response for a request that exceeded ``max_request_duration``, and uncancel the current task."""
     task = asyncio.current_task()
     assert task is not None
     task.uncancel()
-    answer = errors(
+    http_response = errors(
         503,
         [
             f"the request took longer than max_request_duration, {seconds:g} seconds, and was stopped; "
             "changes that it had already committed are kept"
         ],
     )
-    answer.force_close()  # the body may not have been read completely
-    return answer
+    http_response.force_close()  # the body may not have been read completely
+    return http_response
 
 
 def render(response: Response, request_id: str, request: HttpRequest | None = None) -> Answer:
+    """Convert a logical response to HTTP: a stream, a WebSocket, a raw body, or JSON with or without Vault's
+    envelope.
+    """
     if response.stream is not None:
         lines = response.headers.get("Content-Type") == JSON_LINES
         if lines and request is not None and (accepted := websocket.accept(request)):
@@ -65,23 +70,24 @@ def render(response: Response, request_id: str, request: HttpRequest | None = No
         return Answer(response.status or 200, jsontext.dumps_line(response.data), response.headers)
     if is_empty(response):
         return Answer(204, headers=response.headers)
-    answer = envelope(response, request_id)
+    payload = envelope(response, request_id)
     if response.flat and response.wrap_info is None:
-        answer = response.data | answer
-    return Answer(response.status or 200, jsontext.dumps_line(answer), response.headers)
+        payload = response.data | payload
+    return Answer(response.status or 200, jsontext.dumps_line(payload), response.headers)
 
 
 def render_error(error: CaveauError, request_id: str) -> Answer:
+    """Convert an error to an HTTP response in Vault's format, with the headers that its type calls for."""
     if error.response is not None:
         return render(error.response, request_id)
     if error.data is not None:
         return render(Response(data=error.data, status=error.status), request_id)
-    answer = errors(error.status, error.messages)
+    http_response = errors(error.status, error.messages)
     if isinstance(error, UnsupportedOperation) and error.allowed:
-        answer.headers["Allow"] = methods(error.allowed)
+        http_response.headers["Allow"] = methods(error.allowed)
     elif isinstance(error, RequestTooLarge):
-        answer.force_close()
+        http_response.force_close()
     elif isinstance(error, Busy):
-        answer.headers["Retry-After"] = "5"
-        answer.force_close()
-    return answer
+        http_response.headers["Retry-After"] = "5"
+        http_response.force_close()
+    return http_response

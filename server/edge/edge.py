@@ -1,4 +1,4 @@
-"""Translates between HTTP and the core. Only this folder handles methods, headers, bodies and status codes."""
+"""Translates between HTTP and the core. Only this package handles methods, headers, bodies and status codes."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from .parsing import OPERATIONS, form_of, path_of, query_of, read_flavour
 _log = logging.getLogger("caveau.server.edge")
 
 ANSWERS = "core.response_status_code"
-"""The counter of answers, by status."""
+"""The name of the counter of responses by status."""
 _WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
 _FORM = "application/x-www-form-urlencoded"
 _MERGE_PATCH = "application/merge-patch+json"
@@ -54,51 +54,55 @@ class Edge:
     """Converts the HTTP requests of a listener to requests for the core, and responses to HTTP."""
 
     def __init__(self, core: Core, listener: ListenerConfig, *, between_nodes: bool = False) -> None:
-        """``between_nodes``: whether requests come from another node of the cluster. They are not forwarded again."""
+        """``between_nodes`` is true if requests come from another node of the cluster; they are never forwarded
+        again.
+        """
         self._core = core
         self._between_nodes = between_nodes
         self._listener = listener
         self._bodies = Bodies(listener, core.bodies, core.role, lambda: core.pipeline)
-        limits = Limits(**{each.name: getattr(listener, each.name) for each in fields(Limits)})
+        limits = Limits(**{limit_field.name: getattr(listener, limit_field.name) for limit_field in fields(Limits)})
         self._longest_token = listener.max_token_header_size if listener.max_token_header_size > 0 else math.inf
         self._reader, self._longest_form = Reader(limits), limits.max_json_string_value_length
         self._pages = core.config.ui and listener.role != "metrics_only"
         self._guarded = listener.role == "metrics_only" or listener.disallow_metrics or listener.require_request_header
         self._metrics_path = listener.metrics_path if listener.role == "metrics_only" else ""
         routes = core.sealed_api.routes
-        chosen = [each for each in routes if each.setting and getattr(listener, each.setting)]
-        self._disabled = frozenset(f"sys/{each.template}" for each in chosen if each.setting.startswith("disable_"))
-        self._opened = [each for each in chosen if each.setting.startswith("unauthenticated_")]
-        self._streamed = frozenset(f"sys/{each.template}" for each in routes if each.streams)
+        configured_routes = [route for route in routes if route.setting and getattr(listener, route.setting)]
+        self._disabled = frozenset(
+            f"sys/{route.template}" for route in configured_routes if route.setting.startswith("disable_")
+        )
+        self._opened = [route for route in configured_routes if route.setting.startswith("unauthenticated_")]
+        self._streamed = frozenset(f"sys/{route.template}" for route in routes if route.streams)
         self._deleted_by_body = frozenset(
-            f"sys/{each.template}" for each in routes if each.op == "delete" and each.params.specs
+            f"sys/{route.template}" for route in routes if route.op == "delete" and route.params.specs
         )
         self._redacted = redacted_fields(listener)
-        self.for_clients = False  # and not for other processes or nodes, which count their answers themselves
+        self.for_clients = False  # false for other processes and nodes, which count their own responses
         self._answered: dict[int, Counter] = {}  # by status
 
     async def handle(self, request: HttpRequest, request_id: str = "") -> Answer:
-        """Answer a request. Never raises an exception."""
+        """Handle an HTTP request and return its response. Errors are returned as responses, never raised."""
         request_id = request_id or new_request_id()
         request.protocol.request_id = request_id
         cors: dict[str, str] = {}
         incoming: Incoming | None = None
         try:
-            known = request.known
+            cached_head = request.known
             if (origin := request.headers.get("Origin")) is not None or request.method == "OPTIONS":
                 await self._core.role.catch_up()  # other processes can change these settings
                 cors, preflight = self._cross_origin(request, origin)
                 if preflight:
                     return Answer(200, headers=cors)
-            if known is None or known.target is None:
+            if cached_head is None or cached_head.target is None:
                 target = await self._target(request)
                 if isinstance(target, Answer):
                     return target
-                if known is not None:
-                    known.target = target
+                if cached_head is not None:
+                    cached_head.target = target
             else:
-                target = known.target
-            options = (known and known.headers.parsed) or self._options(request)
+                target = cached_head.target
+            options = (cached_head and cached_head.headers.parsed) or self._options(request)
             if request.method == "GET" and not request.whole and request.content.at_eof():
                 incoming = self._incoming(request, target, options, request_id, target.query)
             else:
@@ -106,52 +110,56 @@ class Edge:
             response = await self._respond(request, incoming)
             if self._redacted and isinstance(response.data, Mapping) and self._shows_status(incoming):
                 response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
-            answer = render(response, request_id, request)
+            http_response = render(response, request_id, request)
         except asyncio.CancelledError:
             if not (seconds := request.protocol.overdue):
                 raise
-            answer = too_long(seconds)
+            http_response = too_long(seconds)
         except Exception as error:
-            answer = self._failed(error, request, request_id, for_page=incoming is None)
+            http_response = self._failed(error, request, request_id, for_page=incoming is None)
             forget_traceback(error)
         finally:
             if request.share is not None:
                 request.share.end()
         if cors:
-            answer.headers.update(cors)
+            http_response.headers.update(cors)
         if incoming is not None and incoming.outcome.answer_headers is not None:
-            answer.headers.update(incoming.outcome.answer_headers)
+            http_response.headers.update(incoming.outcome.answer_headers)
         if incoming is not None and incoming.namespace:
-            given = request.headers.get("X-Vault-Namespace", "")
-            if given and given.isprintable():
-                answer.headers["X-Vault-Namespace"] = given
+            namespace_header = request.headers.get("X-Vault-Namespace", "")
+            if namespace_header and namespace_header.isprintable():
+                http_response.headers["X-Vault-Namespace"] = namespace_header
         if self._listener.custom_response_headers:
-            answer.headers.update(self._listener.response_headers(answer.status))
+            http_response.headers.update(self._listener.response_headers(http_response.status))
         if self.for_clients:
-            (self._answered.get(answer.status) or self._counter(answer.status)).value += 1
-        return answer
+            (self._answered.get(http_response.status) or self._counter(http_response.status)).value += 1
+        return http_response
 
     def _counter(self, status: int) -> Counter:
+        """Create and cache the response counter for an HTTP status."""
         labels = {"code": str(status), "type": f"{status // 100}xx"}
         counter = self._answered[status] = self._core.metrics.counter(ANSWERS, **labels)
         return counter
 
     def _failed(self, error: Exception, request: HttpRequest, request_id: str, *, for_page: bool) -> Answer:
-        """The answer to a request that ended with an exception. ``for_page``: it may have been for the web page."""
+        """Convert an exception to an HTTP response, logging server errors. ``maybe_ui`` is true if the request may be
+        for the UI.
+        """
         if isinstance(error, CaveauError):
             if error.status >= 500 and error.status != 503:
                 _log.error("request %s failed: %s", request_id, error)
-            answer = render_error(error, request_id)
+            http_response = render_error(error, request_id)
             if for_page and self._core.ui_headers and request.raw_path.startswith("/ui/"):
-                answer.headers.update(self._core.ui_headers)
-            return answer
+                http_response.headers.update(self._core.ui_headers)
+            return http_response
         if isinstance(error, ConnectionError) and request.protocol.transport is None:
-            # the client has disconnected, so nobody reads this answer
+            # The client has disconnected, so this response is never read.
             return errors(400, ["the connection was closed before the request was complete"])
         _log.error("request %s failed", request_id, exc_info=error)
         return errors(500, [f"internal error: the server log has details under request id {request_id}"])
 
     def _respond(self, request: HttpRequest, incoming: Incoming) -> Awaitable[Response]:
+        """Route a logical request to its handler. Raises UnsupportedOperation if the listener disables the endpoint."""
         if self._disabled and self._core.path_of(incoming) in self._disabled:
             raise UnsupportedOperation
         if incoming.refused:
@@ -161,38 +169,49 @@ class Edge:
         return self._core.role.handle(request, incoming, passed_on=self._between_nodes)
 
     async def _without_token(self, incoming: Incoming) -> Response:
+        """Handle a request for an endpoint that this listener exposes without authentication, subject to rate
+        limits.
+        """
         await self._limit(incoming)
         return await self._core.sealed_api.handle(incoming)
 
     async def _limit(self, incoming: Incoming) -> None:
-        """Count a request that does not reach the core against its rate limit. Raises RateLimited."""
+        """Charge a request that bypasses the pipeline to its rate limit quota. Raises RateLimited if the quota is
+        exceeded.
+        """
         if self._core.pipeline is not None:
             await self._core.pipeline.limit(incoming)
 
     def _shows_status(self, incoming: Incoming) -> bool:
-        """Whether this reads the public status of the server, which every namespace has."""
+        """Return whether the request reads one of the public status endpoints, which every namespace has."""
         return incoming.op == "read" and self._core.sealed_api.is_public(self._core.path_of(incoming))
 
     def _cross_origin(self, request: HttpRequest, origin: str | None) -> tuple[dict[str, str], bool]:
-        """Headers for a request from another origin, and whether it is a preflight request. Raises PermissionDenied."""
+        """Return the CORS headers for a request, and whether it is a preflight request.
+
+        Raises PermissionDenied if the origin is not allowed.
+        """
         cors = self._core.cors
         if not cors.enabled or not origin:
             return {}, False
         if not cors.allows(origin):
             raise PermissionDenied("origin not allowed")
         headers = cors.answer_headers(origin)
-        wanted = request.headers.get("Access-Control-Request-Method")
-        if request.method != "OPTIONS" or wanted is None:
+        requested_method = request.headers.get("Access-Control-Request-Method")
+        if request.method != "OPTIONS" or requested_method is None:
             return headers, False
-        if wanted not in METHODS:
+        if requested_method not in METHODS:
             raise UnsupportedOperation("", OPERATIONS.values())
         return headers | cors.preflight_headers(), True
 
     async def _target(self, request: HttpRequest) -> Target | Answer:
-        """What a request asks for, or the answer if that is a web page or a redirect."""
+        """Parse the request line into an operation, a path and query parameters, and apply the listener's restrictions.
+
+        Returns a complete response instead for a UI file, a redirect or ``OPTIONS *``.
+        """
         raw_path, _, query = request.raw_path.partition("?")
-        if raw_path.startswith("/ui/") and (page := await self._page(request, raw_path)) is not None:
-            return page
+        if raw_path.startswith("/ui/") and (ui_response := await self._page(request, raw_path)) is not None:
+            return ui_response
         if raw_path == "*":  # OPTIONS for the server as a whole (RFC 9110, section 9.3.7)
             return Answer(200, headers={"Allow": methods(OPERATIONS.values())})
         if raw_path == self._metrics_path:
@@ -204,12 +223,12 @@ class Edge:
         op = OPERATIONS.get(method)
         if op is None:
             raise UnsupportedOperation("", OPERATIONS.values())
-        if op == "header" and path == "sys/health":  # as load balancers ask for it
+        if op == "header" and path == "sys/health":  # load balancers use HEAD for health checks
             op = "read"
         data: dict[str, Any] = {}
         if query:
             data = query_of(query)
-            if any(data.get(name) for name in _OF_SNAPSHOTS):  # the answer would have today's value
+            if any(data.get(name) for name in _OF_SNAPSHOTS):  # otherwise the current value would be returned
                 raise InvalidRequest("a single value of a snapshot cannot be read or recovered: restore the snapshot")
             if data.pop("help", ""):
                 op = "help"
@@ -226,7 +245,7 @@ class Edge:
         return Target(op, path, data or NOTHING)
 
     async def _page(self, request: HttpRequest, path: str) -> Answer | None:
-        """The web page or one of its files. None if there is none at ``path``. Raises NotFound if the page is off."""
+        """Serve the UI file at ``path``, or return None if there is none. Raises NotFound if the UI is disabled."""
         if self._pages and request.method in ("GET", "HEAD"):
             encodings = request.headers.get("Accept-Encoding") or ""
             if (file := await asyncio.to_thread(files.find, path, encodings)) is not None:
@@ -238,7 +257,9 @@ class Edge:
         return None
 
     def _options(self, request: HttpRequest) -> RequestHeaders:
-        """What the headers of a request say. Raises InvalidRequest."""
+        """Parse the Vault request headers, and cache the result in the head cache. Raises InvalidRequest if they are
+        invalid.
+        """
         options = RequestHeaders.read(request.headers)
         if len(options.token) > self._longest_token:
             raise InvalidRequest(
@@ -250,52 +271,64 @@ class Edge:
         return options
 
     def _incoming(
-        self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str, data: Mapping[str, Any]
+        self, request: HttpRequest, target: Target, options: RequestHeaders, request_id: str, data: Mapping[str, Any]
     ) -> Incoming:
-        """Everything that the core needs to know about a request."""
+        """Build the logical request for the core from an HTTP request and its parsed ``data``."""
         address, certificates = client_address(request, self._listener), client_certificates(request, self._listener)
         if target.path in self._streamed:
             request.protocol.has_no_limit = True
         return Incoming(
-            id_, target.op, target.path, options.token, data, request.headers, options.wrap_ttl, address, certificates,
-            request.protocol.peername, options.namespace, connection=request.protocol,
-        )  # fmt: skip
+            request_id,
+            target.op,
+            target.path,
+            options.token,
+            data,
+            request.headers,
+            options.wrap_ttl,
+            address,
+            certificates,
+            request.protocol.peername,
+            options.namespace,
+            connection=request.protocol,
+        )
 
-    async def _with_body(self, request: HttpRequest, target: Target, options: RequestHeaders, id_: str) -> Incoming:
-        """Like ``_incoming``, for a request whose body has to be read."""
+    async def _with_body(
+        self, request: HttpRequest, target: Target, options: RequestHeaders, request_id: str
+    ) -> Incoming:
+        """Read and parse the request body, and build the logical request. A streamed body is passed on unread."""
         op, path, query = target
         method, media = request.method, options.media
-        arrived = partial(self._incoming, request, target, options, id_)
+        build_request = partial(self._incoming, request, target, options, request_id)
         if op == "update" and path in self._streamed:
-            return replace(arrived(query), content=_arriving(request))
+            return replace(build_request(query), content=_arriving(request))
         if method not in _WITH_BODY and not (method == "DELETE" and path in self._deleted_by_body):
-            incoming = arrived(query)
+            incoming = build_request(query)
             await self._bodies.discard(request)
             return incoming
         try:
-            request.body = raw = await self._bodies.read(request, partial(arrived, query))
+            request.body = raw = await self._bodies.read(request, partial(build_request, query))
         except Refused:
-            return replace(arrived(query), refused=True)
+            return replace(build_request(query), refused=True)
         if media in AS_SENT:
-            return replace(arrived(query), body=raw)
+            return replace(build_request(query), body=raw)
         try:
-            given = await self._data(raw, method, media)
+            body_data = await self._data(raw, method, media)
         except CaveauError:
-            await self._limit(arrived(query))
+            await self._limit(build_request(query))
             raise
         if request.share is not None and not self._core.role.forwards:
             request.body = b""
-        incoming = arrived({**query, **given} if method == "DELETE" else given)
+        incoming = build_request({**query, **body_data} if method == "DELETE" else body_data)
         return replace(incoming, large=True) if len(raw) > jsonpieces.AT_ONCE else incoming
 
     def _opens(self, op: str, path: str) -> bool:
-        """Whether this listener answers the request without a token, even if the server is sealed."""
+        """Return whether this listener serves the request without a token, even while the server is sealed."""
         if op != "read" or not path.startswith("sys/"):
             return False
         return any(route.regex.fullmatch(path.removeprefix("sys/")) for route in self._opened)
 
     def _guard(self, path: str, headers: Mapping[str, str]) -> None:
-        """Reject requests that are not for this listener, or may be forged (server-side request forgery)."""
+        """Reject a request that this listener must not serve, or that lacks the header required against SSRF."""
         if self._listener.role == "metrics_only" and path not in _METRICS_ONLY:
             raise NotFound("")
         if self._listener.disallow_metrics and path.rstrip("/") == "sys/metrics":
@@ -304,16 +337,16 @@ class Edge:
             raise PreconditionFailed('missing "X-Vault-Request" header')
 
     async def _data(self, raw: bytes, method: str, media: str) -> dict[str, Any]:
-        """Parse a body. Raises InvalidRequest and UnsupportedMediaType."""
+        """Parse a JSON or form body into a dictionary. Raises InvalidRequest or UnsupportedMediaType."""
         if method == "PATCH" and media != _MERGE_PATCH:
             if not media:
                 raise InvalidRequest("mime: no media type")
             raise UnsupportedMediaType(f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {media[:128]}")
-        raw = raw.removeprefix(BOM_UTF8)  # files from Windows begin with it
+        raw = raw.removeprefix(BOM_UTF8)  # files written on Windows may start with a BOM
         if not raw or raw.isspace():
             return {}
         if media == _FORM and raw.lstrip()[:1] not in (b"{", b"["):
-            if len(raw) > self._longest_form:  # it takes a hundred times as long as JSON of this size
+            if len(raw) > self._longest_form:  # a form takes 100 times as long to parse as JSON of the same size
                 raise InvalidRequest(f"a form can have {self._longest_form} bytes; send more data as JSON")
             return await form_of(raw)
         try:

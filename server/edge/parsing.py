@@ -1,4 +1,4 @@
-"""What a request asks for: its method, path, query and form. Anything that is not valid raises InvalidRequest."""
+"""Parses the method, path, query and form of a request. Invalid input raises InvalidRequest."""
 
 from __future__ import annotations
 
@@ -17,13 +17,17 @@ OPERATIONS = {
 }  # fmt: skip
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 _MOST_FIELDS = 10_000
-_AT_ONCE = 4096  # bytes of a form that are decoded in one step
+_AT_ONCE = 4096  # decoded between two yields to the event loop
 _OCSP_REQUEST = re.compile(r"/v1/.+/ocsp/+M[A-Za-z0-9+/=%]{60,}")
-"""A request in base64 (RFC 6960, appendix A.1). Many clients do not escape its slashes, and none may be lost."""
+"""An OCSP request in base64 (RFC 6960, appendix A.1). Many clients do not escape its slashes, so it must not be
+normalized."""
 
 
 def path_of(raw: str) -> str | None:
-    """The decoded path after ``/v1/``. None if the client must be redirected to the normalized path."""
+    """Return the decoded path after ``/v1/``, or None if the client must be redirected to the normalized path.
+
+    Raises NotFound for a path outside ``/v1/``.
+    """
     if not raw.startswith("/v1/") or "//" in raw or "/." in raw:
         normal = posixpath.normpath(raw).lstrip("/") == raw.strip("/")
         if raw == "/" or not (normal or _OCSP_REQUEST.fullmatch(raw)):
@@ -40,6 +44,7 @@ def path_of(raw: str) -> str | None:
 
 
 def query_of(query: str) -> dict[str, Any]:
+    """Parse a query string. A repeated parameter becomes a list."""
     try:
         values = urllib.parse.parse_qs(query, keep_blank_values=True, errors="strict", max_num_fields=1000)
     except ValueError:
@@ -49,21 +54,24 @@ def query_of(query: str) -> dict[str, Any]:
 
 async def form_of(raw: bytes) -> dict[str, Any]:
     """Parse the fields of a form (URL standard, section 5.1). The values of repeated fields are joined with commas."""
-    slices = Slices()
+    yielder = Slices()
     values: dict[str, list[str]] = {}
     try:
         if b";" in raw or raw.count(b"&") >= _MOST_FIELDS:  # servers interpret semicolons differently
             raise ValueError
         for field in filter(None, raw.split(b"&")):
             name, _, value = field.partition(b"=")
-            values.setdefault(await _unescaped(name, slices), []).append(await _unescaped(value, slices))
+            values.setdefault(await _unescaped(name, yielder), []).append(await _unescaped(value, yielder))
     except ValueError:
         raise InvalidRequest("error parsing form data") from None
     return {key: ",".join(value) for key, value in values.items()}
 
 
-async def _unescaped(text: bytes, slices: Slices) -> str:
-    """Decode a part of a form. This is slow, so other requests run after each few thousand bytes. Raises ValueError."""
+async def _unescaped(text: bytes, yielder: Slices) -> str:
+    """Percent-decode a form name or value. Raises ValueError if it is malformed.
+
+    Decoding is slow, so this yields to other requests every few kilobytes.
+    """
     text = text.replace(b"+", b" ")
     if b"%" not in text:
         return text.decode()
@@ -71,7 +79,7 @@ async def _unescaped(text: bytes, slices: Slices) -> str:
         raise ValueError
     parts, start = [], 0
     while start < len(text):
-        await slices.next()
+        await yielder.next()
         end = start + _AT_ONCE
         escape = text.rfind(b"%", end - 2, end)  # the end may be inside an escape
         end = end if escape < 0 else escape
@@ -81,13 +89,13 @@ async def _unescaped(text: bytes, slices: Slices) -> str:
 
 
 def read_flavour(data: dict[str, Any]) -> str:
-    """The operation of a GET request, from its query: list, scan or read. Removes the flags from ``data``."""
+    """Return the operation that a GET request's query selects: list, scan or read. Removes the flags from ``data``."""
     flags = {flag: data.pop(flag) for flag in ("list", "scan") if flag in data}
     for flag, raw in flags.items():
         try:
-            wanted = parse_bool(raw[0] if isinstance(raw, list) else raw)
+            is_set = parse_bool(raw[0] if isinstance(raw, list) else raw)
         except ValueError:
             raise InvalidRequest("") from None
-        if wanted:
+        if is_set:
             return flag
     return "read"

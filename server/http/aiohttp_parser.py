@@ -1,6 +1,6 @@
-"""aiohttp's parser for the heads of HTTP requests, without the rest of aiohttp's server.
+"""Wraps aiohttp's parser for HTTP request heads, without the rest of aiohttp's server.
 
-This is the only module that uses undocumented parts of aiohttp. It tries them when it is imported.
+This is the only module that uses undocumented parts of aiohttp. It tests them at import time.
 """
 
 from __future__ import annotations
@@ -20,10 +20,11 @@ _NAME = "aiohttp"
 
 
 class _Package(ModuleType):
-    """The package ``aiohttp``, whose modules can be imported separately. Access to anything else loads all of it.
+    """A lazy stand-in for the ``aiohttp`` package. Submodules are imported separately; any other attribute loads it
+    all.
 
-    Loading all of it also loads the client, which reads the system's CA certificates twice. A server needs neither.
-    This saves 70 of 270 ms at its start, and 3.5 of 37 MB.
+    The full package includes the client, which reads the system's CA certificates twice. The server needs neither, and
+    skipping them saves 70 of 270 ms at startup, and 3.5 of 37 MB.
     """
 
     def __getattr__(self, name: str) -> Any:
@@ -49,7 +50,7 @@ with needs(_NAME, "the HTTP parser"):
 
 
 class Head(NamedTuple):
-    """The request line and the headers of a request. ``closes``: whether no other request may follow it."""
+    """The request line and headers of a request. ``closes`` is true if the connection must close after it."""
 
     target: str
     version: tuple[int, int]
@@ -58,7 +59,7 @@ class Head(NamedTuple):
 
 
 class BadHead(ValueError):
-    """The data is not the head of a valid request. ``long_line``: because a line is too long."""
+    """The data is not a valid request head. ``long_line`` is true if the cause is a line that is too long."""
 
     def __init__(self, *, long_line: bool) -> None:
         super().__init__()
@@ -70,50 +71,53 @@ class HeadParser:
 
     __slots__ = ("_parser",)
 
-    def __init__(self, longest_line: int, most_headers: int) -> None:
-        unused: Any = _NAME  # connection and event loop, for the body that it could read too
+    def __init__(self, max_line_bytes: int, max_headers: int) -> None:
+        unused: Any = _NAME  # stands in for the connection and event loop, which only bodies need
         self._parser = HttpRequestParser(
             unused,
             unused,
             1,
-            max_line_size=longest_line,
-            max_field_size=longest_line,
-            max_headers=most_headers,
+            max_line_size=max_line_bytes,
+            max_field_size=max_line_bytes,
+            max_headers=max_headers,
             auto_decompress=False,
         )
 
     def feed(self, data: bytes) -> Head | None:
-        """Returns the head if it ends in ``data``, which must have nothing after it. Raises BadHead."""
+        """Parse more data, and return the head once it is complete, otherwise None.
+
+        ``data`` must not extend beyond the head. Raises BadHead if the head is invalid.
+        """
         try:
-            found, _, _ = self._parser.feed_data(data)
+            messages, _, _ = self._parser.feed_data(data)
         except HttpProcessingError as error:
             raise BadHead(long_line=isinstance(error, LineTooLong)) from None
-        if not found:
+        if not messages:
             return None
-        message = found[0][0]
+        message = messages[0][0]
         return Head(message.path, message.version, message.headers, message.should_close)
 
 
 def _try_parser() -> None:
-    """Raises an exception if the parser does not do what ``HeadParser`` needs."""
+    """Check that aiohttp's parser behaves as ``HeadParser`` expects, and raise an exception if it does not."""
     parser = HeadParser(64, 2)
     if parser.feed(b"POST /a?b HTTP/1.1\r\nHost: c\r\n") is not None:
         raise ValueError("it finds the end of a head too early")
     head = parser.feed(b"Content-Length: 1\r\n\r\n")
     if head is None or [*head] != ["/a?b", (1, 1), {"Host": "c", "Content-Length": "1"}, False]:
         raise ValueError(f"it returns {head}")
-    for wrong, long_line in (
+    for invalid_head, long_line in (
         (b"GET /%b" % bytes(64), False),
         (b"GET /%b" % (b"a" * 65), True),
         (b"GET / HTTP/1.1\r\nA: %b\r\nB: c\r\n" % (b"a" * 65), True),
         (b"GET / HTTP/1.1\r\n%b" % (b"A: b\r\n" * 4), False),
     ):
         try:
-            HeadParser(64, 2).feed(wrong)
+            HeadParser(64, 2).feed(invalid_head)
         except BadHead as error:
             if error.long_line == long_line:
                 continue
-        raise ValueError(f"it accepts {wrong!r}")
+        raise ValueError(f"it accepts {invalid_head!r}")
 
 
 with needs(_NAME, "the HTTP parser"):

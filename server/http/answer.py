@@ -1,6 +1,6 @@
-"""HTTP/1.1 answers, each sent in a single write.
+"""HTTP/1.1 responses, each sent in a single write.
 
-An answer is complete when it is created, so its status line, headers and body are written together.
+A response is complete when it is created, so its status line, headers and body are written together.
 """
 
 from __future__ import annotations
@@ -26,25 +26,27 @@ _COMMON = (
     "X-Content-Type-Options: nosniff\r\n"
     "Server: Caveau\r\n"
 )
-"""Headers of every answer. ``headers`` of the same name replace them."""
+"""The headers of every response. A response's own headers of the same name replace them."""
 _JSON = "Content-Type: application/json\r\n"
 _PHRASES = {status.value: status.phrase for status in HTTPStatus}
 _HEADS = {
     status: f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\n{_JSON}{_COMMON}"
-    for status in range(200, 600)  # clients of sys/health can ask for any status
+    for status in range(200, 600)  # callers of sys/health can choose any status
 }
 _HEADS[101] = f"HTTP/1.1 101 {_PHRASES[101]}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n{_COMMON}"
 _NAMES = frozenset(line.partition(":")[0].lower() for line in (_JSON + _COMMON).splitlines())
 _UNSAFE = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110 section 5.5
-_SMALL = 64 << 10  # bytes; larger answers are written directly, and wait for slow clients
-_PATIENCE = 10.0  # seconds that a stream waits for its client
+_SMALL = 64 << 10  # larger responses are written directly, with backpressure
+_PATIENCE = 10.0  # how long a stream waits for its client to read
 _BODILESS = frozenset({204, 304})
 Handle = Callable[[HttpRequest, str], Awaitable["Answer"]]
 """Handles a request that another node has forwarded. The second argument is the request ID."""
 
 
 class Answer:
-    """An answer with ``status`` and a JSON ``body``. ``headers`` are added to the common ones."""
+    """An HTTP response with a ``status`` and a ``body``, which is JSON by default. ``headers`` extend the common
+    ones.
+    """
 
     __slots__ = ("body", "headers", "keep_alive", "status")
 
@@ -55,12 +57,15 @@ class Answer:
         self.keep_alive: bool | None = None
 
     def force_close(self) -> None:
-        """Close the connection after this answer."""
+        """Close the connection after this response."""
         self.keep_alive = False
 
     def post(self, request: HttpRequest) -> bool:
-        """Send the answer with others from this turn of the event loop. Returns False if it is too large for that, or
-        is the last on its connection. Raises ConnectionError if the client has disconnected."""
+        """Queue the response to be sent with the others from this event loop iteration.
+
+        Returns False if it must be sent with ``send`` instead, because it is large or the last on its connection.
+        Raises ConnectionError if the client has disconnected.
+        """
         if len(self.body) > _SMALL:
             return False
         text, transport = self._whole(request), self._transport(request)
@@ -70,15 +75,17 @@ class Answer:
         return True
 
     async def send(self, request: HttpRequest) -> None:
-        """Send the answer, and wait for a slow client. Raises ConnectionError if the client has disconnected."""
+        """Send the response, waiting if the client reads slowly. Raises ConnectionError if the client has
+        disconnected.
+        """
         large = len(self.body) > _SMALL and self.status not in _BODILESS
         if large:
-            await asyncio.sleep(0)  # creating it has taken long, and copying it would too
+            await asyncio.sleep(0)  # building the body was slow and copying it will be too, so let others run
             text = self._head(request, f"Content-Length: {len(self.body)}\r\n")
         else:
             text = self._whole(request)
         transport = self._transport(request)
-        request.protocol.outbox.flush()  # send earlier pipelined answers first
+        request.protocol.outbox.flush()  # send earlier pipelined responses first
         transport.write(text)
         if large and request.method != "HEAD":
             transport.write(self.body)
@@ -86,6 +93,7 @@ class Answer:
             await request.protocol.drained()
 
     def _whole(self, request: HttpRequest) -> bytes:
+        """Serialize the status line, headers and body, with a fast path for a plain 200 response."""
         if self.status == 200 and not self.headers and self.keep_alive is None and request.known is not None:
             self.keep_alive = request.begun = True
             return whole(self.body)
@@ -95,7 +103,7 @@ class Answer:
         return head if request.method == "HEAD" else head + self.body
 
     def _head(self, request: HttpRequest, framing: str) -> bytes:
-        """The status line and headers. ``framing`` has the header lines that determine the end of the body."""
+        """Serialize the status line and headers. ``framing`` holds the header lines that delimit the body."""
         if self.keep_alive is None:
             self.keep_alive = request.keep_alive
         head = _HEADS[self.status]
@@ -111,6 +119,7 @@ class Answer:
 
     @staticmethod
     def _transport(request: HttpRequest) -> asyncio.Transport:
+        """Return the request's transport. Raises ConnectionResetError if the connection is closed."""
         transport = request.protocol.transport
         if transport is None:
             raise ConnectionResetError("the client has closed the connection")
@@ -118,15 +127,15 @@ class Answer:
 
 
 class Stream(Answer):
-    """An answer with a streamed body, in chunks (RFC 9112 section 7.1). The connection closes after it.
+    """A response with a streamed, chunked body (RFC 9112 section 7.1). The connection closes after it.
 
-    ``pieces`` must yield an empty piece now and then while there is no data, so that a disconnected client is noticed.
+    While there is no data, ``pieces`` must periodically yield empty bytes, so that a disconnected client is detected.
     """
 
     __slots__ = ("_pieces",)
 
     def __init__(self, status: int, pieces: AsyncIterator[bytes], headers: Mapping[str, str] | None = None) -> None:
-        # nginx and others that know this header pass on each piece at once, instead of collecting them
+        # This header makes nginx and similar proxies forward each chunk immediately instead of buffering.
         super().__init__(status, headers={**(headers or {}), "X-Accel-Buffering": "no"})
         self._pieces = pieces
         self.keep_alive = False
@@ -161,12 +170,13 @@ class Stream(Answer):
 
 
 def whole(body: bytes) -> bytes:
-    """The most common answer: status 200 with JSON."""
+    """Serialize the most common response: status 200 with a JSON body and no extra headers."""
     return _plain_head(int(time()), len(body)) + body
 
 
 @lru_cache(64)
 def _plain_head(now: int, length: int) -> bytes:
+    """Return the cached head of a plain 200 response, for a time in whole seconds and a body length."""
     return f"{_HEADS[200]}Date: {_date(now)}\r\nContent-Length: {length}\r\n\r\n".encode()
 
 
@@ -176,12 +186,15 @@ def _date(now: int) -> str:
 
 
 def errors(status: int, messages: list[str]) -> Answer:
-    """``{"errors": [...]}``, the format of Vault's errors."""
+    """Build an error response in Vault's format, ``{"errors": [...]}``."""
     return Answer(status, orjson.dumps({"errors": messages}) + b"\n")
 
 
 def _with(head: str, headers: Mapping[str, str]) -> str:
-    """Add header lines to ``head``. Raises ValueError for control characters, which could start another line."""
+    """Add ``headers`` to a serialized head, replacing common headers of the same name.
+
+    Raises ValueError for control characters, which could inject another header line.
+    """
     replaced = {name.lower() for name in headers} & _NAMES
     if replaced:
         status, *lines = head.splitlines(keepends=True)

@@ -1,8 +1,8 @@
-"""TLS connections on which the server asks for a client certificate, and accepts any: the auth method verifies it.
+"""TLS connections that request a client certificate and accept any, leaving verification to the auth method.
 
-The handshake proves that the client has the key of its certificate. It does not check who has signed it. Python's
-``ssl`` cannot do this: it refuses the connection if it cannot verify the certificate. These connections therefore use
-pyOpenSSL, with the interface of ``ssl.SSLObject`` that event loops need. Each request takes 25 microseconds longer.
+The handshake proves that the client holds the certificate's key, but does not check the issuer. Python's ``ssl`` cannot
+do this, because it rejects a certificate that it cannot verify. These connections therefore use pyOpenSSL, behind the
+part of the ``ssl.SSLObject`` interface that event loops need. Each request takes 25 microseconds longer.
 """
 
 from __future__ import annotations
@@ -20,75 +20,80 @@ from . import key_exchange
 
 T = TypeVar("T")
 
-_AT_A_TIME = 32 << 10  # bytes; larger buffers are slower to allocate
-_HEADER, _LONGEST_RECORD = 5, 16 << 10  # bytes; the second is that of the content
+_AT_A_TIME = 32 << 10  # larger buffers are slower to allocate
+_HEADER, _LONGEST_RECORD = 5, 16 << 10  # the maximum applies to the record's content
 _PROTOCOL = b"http/1.1"
 _OPTIONS = SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION | SSL.OP_CIPHER_SERVER_PREFERENCE
 _OPTIONS |= SSL.OP_NO_TICKET  # a session that is resumed from a ticket lacks the client's CAs
 
 
 class ClientCertificateContext(ssl.SSLContext):
-    """Accepts connections like ``like``, and asks for client certificates."""
+    """An ``ssl.SSLContext`` stand-in whose connections use pyOpenSSL and request client certificates."""
 
     own: SSL.Context
 
     @classmethod
     def create(
-        cls, like: ssl.SSLContext, certificates: bytes, key: bytes, groups: Sequence[str] = (), *, asks: bool = True
+        cls, template: ssl.SSLContext, certificates: bytes, key: bytes, groups: Sequence[str] = (), *, asks: bool = True
     ) -> ClientCertificateContext:
-        """``certificates`` and ``key`` are those that ``like`` has loaded (PEM). ``groups`` restricts the key exchange.
-        Without ``asks``, that is its only purpose, and clients are not asked for certificates."""
-        own = SSL.Context(SSL.TLS_SERVER_METHOD)
-        if groups and not key_exchange.offer(own, groups):
+        """Create a context with the protocol versions and ciphers of ``template``.
+
+        ``certificates`` and ``key`` are the PEM data that ``template`` has loaded. ``groups`` restricts the key
+        exchange. If ``request_certificate`` is false, that restriction is the context's only purpose.
+        """
+        openssl_context = SSL.Context(SSL.TLS_SERVER_METHOD)
+        if groups and not key_exchange.offer(openssl_context, groups):
             raise ValueError(f"OpenSSL does not support {', '.join(groups)}")
-        own.set_min_proto_version(like.minimum_version)
-        own.set_max_proto_version(like.maximum_version)
-        own.set_options(_OPTIONS)
-        own.set_session_cache_mode(SSL.SESS_CACHE_OFF)
-        names = (str(each["name"]) for each in like.get_ciphers())
-        if older := [name for name in names if not name.startswith("TLS_")]:
-            own.set_cipher_list(":".join(older).encode())
-        own.set_alpn_select_callback(
+        openssl_context.set_min_proto_version(template.minimum_version)
+        openssl_context.set_max_proto_version(template.maximum_version)
+        openssl_context.set_options(_OPTIONS)
+        openssl_context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
+        names = (str(cipher["name"]) for cipher in template.get_ciphers())
+        if tls12_ciphers := [name for name in names if not name.startswith("TLS_")]:
+            openssl_context.set_cipher_list(":".join(tls12_ciphers).encode())
+        openssl_context.set_alpn_select_callback(
             lambda _, offered: _PROTOCOL if _PROTOCOL in offered else SSL.NO_OVERLAPPING_PROTOCOLS
         )
-        first, *others = x509.load_pem_x509_certificates(certificates)
-        own.use_certificate(first)
-        for each in others:
-            own.add_extra_chain_cert(each)
-        own.use_privatekey(crypto.load_privatekey(crypto.FILETYPE_PEM, key).to_cryptography_key())  # type: ignore[arg-type]
-        own.check_privatekey()
+        leaf, *chain = x509.load_pem_x509_certificates(certificates)
+        openssl_context.use_certificate(leaf)
+        for certificate in chain:
+            openssl_context.add_extra_chain_cert(certificate)
+        openssl_context.use_privatekey(crypto.load_privatekey(crypto.FILETYPE_PEM, key).to_cryptography_key())  # type: ignore[arg-type]
+        openssl_context.check_privatekey()
         if asks:
-            own.set_verify(SSL.VERIFY_PEER, lambda *_: True)
-        made = cls(ssl.PROTOCOL_TLS_SERVER)
-        made.own = own
-        return made
+            openssl_context.set_verify(SSL.VERIFY_PEER, lambda *_: True)
+        context = cls(ssl.PROTOCOL_TLS_SERVER)
+        context.own = openssl_context
+        return context
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *_: Any, **__: Any) -> Any:
         return ClientCertificateConnection(self, incoming, outgoing)
 
 
 class ClientCertificateConnection:
-    """What event loops use of ``ssl.SSLObject``, for one connection.
+    """The part of ``ssl.SSLObject`` that event loops use, implemented with pyOpenSSL for one connection.
 
-    OpenSSL gets one complete record at a time (RFC 8446, section 5.1), so that it is known whether there is more to
-    read. Reading until that fails took 20 microseconds more for each request.
+    OpenSSL is fed one complete record at a time (RFC 8446, section 5.1), so that it is known whether there is more to
+    read. Reading until an error occurs took 20 microseconds longer per request.
     """
 
     def __init__(self, context: ClientCertificateContext, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO) -> None:
         self.context = context
         self._incoming, self._outgoing = incoming, outgoing
-        self._records, self._place = b"", 0  # what has arrived, and where the next record begins
+        self._records, self._place = b"", 0  # received data, and the offset of the next record
         self._tls = SSL.Connection(context.own)
         self._tls.set_accept_state()
 
     def certificates(self) -> Sequence[bytes]:
-        """The certificates that the client has sent (DER), its own first. Nothing about them was verified, except that
-        the client has the key of the first."""
-        own = self._tls.get_peer_certificate(as_cryptography=True)
-        if own is None:
+        """Return the client's certificates (DER), leaf first. Only possession of the leaf's key has been verified."""
+        leaf = self._tls.get_peer_certificate(as_cryptography=True)
+        if leaf is None:
             return ()
-        others = self._tls.get_peer_cert_chain(as_cryptography=True) or ()
-        return [each.public_bytes(Encoding.DER) for each in (own, *(each for each in others if each != own))]
+        chain = self._tls.get_peer_cert_chain(as_cryptography=True) or ()
+        return [
+            certificate.public_bytes(Encoding.DER)
+            for certificate in (leaf, *(certificate for certificate in chain if certificate != leaf))
+        ]
 
     def do_handshake(self) -> None:
         try:
@@ -108,19 +113,20 @@ class ClientCertificateConnection:
         return written
 
     def pending(self) -> int:
-        """At least 1 if there is something to read."""
+        """Return a positive number if there is data to read, and otherwise 0."""
         return self._tls.pending() or int(self._end_of_next() > 0)
 
     def unwrap(self) -> None:
-        both = self._run(self._tls.shutdown)
+        """Perform the TLS shutdown. Raises SSLWantReadError until the peer's close_notify has arrived."""
+        complete = self._run(self._tls.shutdown)
         self._send()
-        while not both:
+        while not complete:
             if not self._feed():
                 raise ssl.SSLWantReadError
-            both = self._run(self._tls.shutdown)
+            complete = self._run(self._tls.shutdown)
 
     def getpeercert(self, binary_form: bool = False) -> None:
-        """For the event loop, which does not need it. Use ``certificates``."""
+        """Return None, because the event loop does not need the certificate. Use ``certificates`` instead."""
 
     def cipher(self) -> tuple[str, str, int] | None:
         name, version, bits = self._tls.get_cipher_name(), self._tls.get_cipher_version(), self._tls.get_cipher_bits()
@@ -128,11 +134,13 @@ class ClientCertificateConnection:
 
     def compression(self) -> None: ...
 
-    def _run(self, step: Callable[..., T], *arguments: Any) -> T:
-        """Call a method of the connection, with further records if it needs them. Raises the exceptions of ``ssl``."""
+    def _run(self, method: Callable[..., T], *arguments: Any) -> T:
+        """Call a pyOpenSSL method, feeding it more records as needed, and translate its exceptions to those of
+        ``ssl``.
+        """
         while True:
             try:
-                return step(*arguments)
+                return method(*arguments)
             except SSL.WantReadError:
                 if not self._feed():
                     raise ssl.SSLWantReadError from None
@@ -142,7 +150,7 @@ class ClientCertificateConnection:
                 raise ssl.SSLEOFError(ssl.SSL_ERROR_EOF, "the connection was closed") from None
             except SSL.Error as error:
                 self._send()  # an alert
-                reasons = [str(each[-1]) for each in error.args[0]] if error.args else []
+                reasons = [str(entry[-1]) for entry in error.args[0]] if error.args else []
                 raise ssl.SSLError(ssl.SSL_ERROR_SSL, "; ".join(reasons) or "unknown") from None
 
     def _feed(self) -> bool:
@@ -156,7 +164,7 @@ class ClientCertificateConnection:
         return end > 0
 
     def _end_of_next(self) -> int:
-        """Where the next record ends in what has arrived; 0 if it is not complete."""
+        """Return the offset at which the next buffered record ends, or 0 if it is incomplete."""
         start, size = self._place, len(self._records)
         if size < start + _HEADER:
             return 0
@@ -164,7 +172,7 @@ class ClientCertificateConnection:
         return end if end <= size else 0
 
     def _send(self) -> None:
-        """Give the event loop what is to be sent."""
+        """Move OpenSSL's pending output to the event loop's outgoing buffer."""
         with suppress(SSL.WantReadError):
             while len(data := self._tls.bio_read(_AT_A_TIME)) == _AT_A_TIME:
                 self._outgoing.write(data)

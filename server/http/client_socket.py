@@ -1,4 +1,4 @@
-"""The connection to a client, below HTTP: who the client is, and how fast it reads."""
+"""The transport layer of a client connection: the client's identity, and write flow control."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from .tls import sent_certificates
 
 
 class ClientSocket(asyncio.Protocol):
-    """``transport`` is None when nothing can be sent any more. ``client`` is the client's address, which is empty for a
-    Unix socket. ``file`` is the file descriptor of the socket, or -1 if the connection is encrypted.
-    ``writing_paused``: the client does not read what was sent, so ``drained`` will wait for it. ``proxied``: the other
-    end is a proxy."""
+    """The asyncio protocol underneath an HTTP connection.
+
+    ``transport`` is None once nothing more can be sent. ``client`` is the client's address, empty for a Unix socket.
+    ``file`` is the socket's file descriptor, or -1 if the connection is encrypted. ``writing_paused`` is true while the
+    client is not reading, so that ``drained`` will wait. ``proxied`` is true if the peer is a proxy.
+    """
 
     __slots__ = (
         "_certificates", "_drained", "_slow_since", "client", "file", "loop", "peername", "proxied", "transport",
@@ -41,7 +43,7 @@ class ClientSocket(asyncio.Protocol):
         self.client = address_of(self.peername)
         connected = transport.get_extra_info("socket")
         if connected.family != socket.AF_UNIX:
-            with contextlib.suppress(OSError):  # macOS refuses it if the client has already gone
+            with contextlib.suppress(OSError):  # this fails on macOS if the client has already disconnected
                 connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         if transport.get_extra_info("sslcontext") is None:
             self.file = connected.fileno()
@@ -65,7 +67,7 @@ class ClientSocket(asyncio.Protocol):
             self._drained.set_result(None)
 
     async def drained(self) -> None:
-        """Wait for a client that reads slowly. Raises ConnectionError if it has disconnected."""
+        """Wait until a slow client has read the buffered data. Raises ConnectionError if it has disconnected."""
         if self.writing_paused and self.transport is not None:
             self._drained = self.loop.create_future()
             try:
@@ -76,13 +78,13 @@ class ClientSocket(asyncio.Protocol):
             raise ConnectionResetError("the client has closed the connection")
 
     def set_client(self, client: str, port: int, certificates: tuple[bytes, ...]) -> None:
-        """Treat the other end as this client from now on, with the certificates that it has sent."""
+        """Attribute later requests on this connection to the given client address and certificates."""
         self.client, self._certificates = client, certificates
         self.peername = (client, port) if client else ""
 
     @property
     def certificates(self) -> tuple[bytes, ...]:
-        """The certificates that the TLS client has sent (DER): its own, then those of intermediate CAs."""
+        """The certificates that the TLS client sent (DER): its own, then those of intermediate CAs."""
         if self._certificates is None:
             tls = None if self.transport is None else self.transport.get_extra_info("ssl_object")
             self._certificates = () if tls is None else sent_certificates(tls)
@@ -90,7 +92,7 @@ class ClientSocket(asyncio.Protocol):
 
 
 def address_of(peer: object) -> str:
-    """The IP address in the peer name of a socket; ``""`` for a Unix socket."""
+    """Return the IP address in a socket's peer name, or an empty string for a Unix socket."""
     if not isinstance(peer, tuple):
         return ""
     address = str(peer[0])

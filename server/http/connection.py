@@ -1,7 +1,7 @@
-"""An HTTP connection. One task answers its requests one after the other.
+"""HTTP connections. Each has one task, which handles its requests sequentially.
 
-There is no timer for each request. A connection records when it started to wait, and its server checks the time limits
-of all connections about once a second.
+There are no per-request timers. A connection records when it started waiting, and its server checks the timeouts of all
+connections about once a second.
 """
 
 from __future__ import annotations
@@ -32,15 +32,17 @@ Handler = Callable[[HttpRequest], Awaitable[Answer]]
 _NO_HEADERS: CIMultiDictProxy[str] = CIMultiDictProxy(CIMultiDict())
 _REMEMBERED = 60.0
 """Seconds after which cached headers are discarded, because they contain tokens."""
-_PATIENCE = 0.1  # seconds in which cancelled requests must end
+_PATIENCE = 0.1  # how long cancelled requests get to finish
 
 
 class Connection(RequestReceiver):
-    """``half_closed``: the client has sent its last request, and waits for answers. ``overdue``: if the current request
-    was cancelled because of its time limit, that limit in seconds; else 0. ``has_no_limit``: the current request may
-    take any time, because it lasts as long as there is data. ``forwarded``: how many consecutive requests another
-    process has answered. ``closes_next``: the next answer is the last one, and tells the client so. ``on_disconnect``
-    is called when the client disconnects, and ``on_idle`` after each answer, with the connection.
+    """One HTTP/1.1 connection.
+
+    ``half_closed`` is true if the client has sent its last request and is waiting for responses. ``exceeded_timeout``
+    is the timeout in seconds for which the current request was cancelled, or 0. ``has_no_limit`` exempts the current
+    request from that timeout, because it streams data. ``forwarded`` counts the consecutive requests that another
+    process has handled. ``closes_next`` makes the next response the last, with ``Connection: close``. ``on_disconnect``
+    is called when the client disconnects, and ``on_idle`` is called with the connection after each response.
     """
 
     __slots__ = (
@@ -55,7 +57,7 @@ class Connection(RequestReceiver):
         self._task: asyncio.Task[None] | None = None
         self._request: HttpRequest | None = None  # the request that is being handled
         self._started = 0.0  # when the current request was started
-        self._idle_since = 0.0  # when the last request was answered
+        self._idle_since = 0.0  # when the last response was sent
         self.half_closed = False
         self.overdue = 0.0
         self.has_no_limit = False
@@ -74,7 +76,7 @@ class Connection(RequestReceiver):
         """Whether the client has closed the connection. TCP does not distinguish that from closing only its half."""
         return self.transport is None or self.half_closed
 
-    # What the event loop calls
+    # Event loop callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -92,23 +94,23 @@ class Connection(RequestReceiver):
         self._server.disconnected(self, self._task)
 
     def eof_received(self) -> bool:
-        """Returns whether the connection stays open: the client has stopped sending, but may wait for answers."""
-        self.outbox.flush()  # there may be an answer in it
-        asked = self._parser.between and (self.next_request is not None or self.answering)
-        self.half_closed = asked and not (self._discards or self.file < 0 or self.on_disconnect)
+        """Handle EOF from the client, and return whether to keep the connection open for outstanding responses."""
+        self.outbox.flush()  # it may hold a response
+        awaits_response = self._parser.between and (self.next_request is not None or self.answering)
+        self.half_closed = awaits_response and not (self._discards or self.file < 0 or self.on_disconnect)
         return self.half_closed
 
-    # Answering
+    # Request handling
 
     async def _answer_all(self) -> None:
-        """Answer the requests of this connection one after the other, then close it."""
+        """Handle the requests on this connection sequentially, then close it."""
         try:
             while self.transport is not None:
                 if self.next_request is None:
                     await self.wait()
                 elif not await self._answer_next():
                     break
-            self.outbox.flush()  # it may have the last answer
+            self.outbox.flush()  # it may hold the last response
             if not self.half_closed:
                 await self.linger()
         except Exception:
@@ -119,7 +121,7 @@ class Connection(RequestReceiver):
                 self.transport.close()
 
     async def _answer_next(self) -> bool:
-        """Answer the next request. Returns whether the connection stays open for more."""
+        """Handle the next request and send its response. Returns whether the connection stays open."""
         request, self.next_request = self.next_request, None
         if type(request) is BadHttp:
             await self._send_error(request)
@@ -128,9 +130,9 @@ class Connection(RequestReceiver):
         self.answering, self._started, self._request = True, self.loop.time(), request
         try:
             try:
-                answer = await self._server.handler(request)
+                response = await self._server.handler(request)
             except Exception as error:
-                answer = self._failed(request, error)
+                response = self._failed(request, error)
             finally:
                 self._request = None
             if (
@@ -139,14 +141,14 @@ class Connection(RequestReceiver):
                 or self._server.closing
                 or (request.waits and not request.content.is_eof())
             ):
-                answer.force_close()
-            if not answer.post(request):
-                await answer.send(request)
+                response.force_close()
+            if not response.post(request):
+                await response.send(request)
         except ConnectionError:
             return False
         finally:
             self.answering, self.overdue, self.has_no_limit = False, 0.0, False
-        if not answer.keep_alive or not (self._body.is_eof() or await self.body_ends()):
+        if not response.keep_alive or not (self._body.is_eof() or await self.body_ends()):
             return False
         self._idle_since = self.loop.time()
         if self.on_idle is not None:
@@ -155,33 +157,40 @@ class Connection(RequestReceiver):
         return not self.half_closed or self.next_request is not None
 
     def _failed(self, request: HttpRequest, error: Exception) -> Answer:
-        """The answer to a request whose handler has failed. Raises ConnectionError if nobody can receive it."""
+        """Log a handler's exception and build a 500 response.
+
+        Raises ConnectionError if the client has disconnected, or if part of a response was already sent.
+        """
         if isinstance(error, ConnectionError) and self.transport is None:  # the client has disconnected
             raise error
         _log.error("a request was not handled", exc_info=error)
         if request.begun:
             raise ConnectionError("the response has begun") from None
-        answer = errors(500, ["internal error"])
-        answer.force_close()
-        return answer
+        response = errors(500, ["internal error"])
+        response.force_close()
+        return response
 
     async def _send_error(self, error: BadHttp) -> None:
-        answer = errors(error.status, error.messages)
-        answer.force_close()
+        """Send the error response for a malformed request, with ``Connection: close``."""
+        response = errors(error.status, error.messages)
+        response.force_close()
         with suppress(ConnectionError):
-            await answer.send(HttpRequest("", "", _NO_HEADERS, HTTP_1_1, False, NO_BODY, self))
+            await response.send(HttpRequest("", "", _NO_HEADERS, HTTP_1_1, False, NO_BODY, self))
 
-    # For the server
+    # Methods for the server
 
     def cancel(self) -> asyncio.Task[None] | None:
-        """Close the connection, and cancel its request. Returns the task, which may need some time to end."""
+        """Close the connection and cancel its request. Returns the task, which may take some time to finish."""
         self.close()
         if self._task is not None:
             self._task.cancel()
         return self._task
 
     def detach(self) -> int:
-        """Close an idle connection. Returns a descriptor with which another process continues; -1 if it is busy."""
+        """Close an idle connection and return a duplicate of its descriptor, so that another process can take it.
+
+        Returns -1, and leaves the connection open, if it is busy, encrypted or proxied.
+        """
         transport = self.transport
         if transport is None or self.file < 0 or self.proxied or not self.idle:
             return -1
@@ -192,7 +201,9 @@ class Connection(RequestReceiver):
         return file
 
     def under_way(self, now: float) -> UnderWay | None:
-        """The request that is being answered. ``now`` is in seconds since the epoch."""
+        """Describe the request being handled, or return None if there is none. ``now`` is in seconds since the
+        epoch.
+        """
         if (request := self._request) is None:
             return None
         return UnderWay(
@@ -204,17 +215,17 @@ class Connection(RequestReceiver):
         )
 
     def still_arriving(self) -> None:
-        """Restart all time limits, because part of a long body has arrived."""
+        """Restart all timeouts, because part of a long body has arrived."""
         self._started = self.loop.time()
         if self._arriving_since:
             self._arriving_since = self._started
 
     def expire(self, now: float, limits: ListenerConfig) -> None:
-        """Check the time limits. Closes the connection or cancels its request if one is exceeded."""
-        longest = limits.max_request_duration
-        handles = self._request is not None and not (self.overdue or self.has_no_limit)
-        if handles and longest and now - self._started > longest and self._task is not None:
-            self.overdue = longest
+        """Check the timeouts, and close the connection or cancel its request if one is exceeded."""
+        max_duration = limits.max_request_duration
+        is_cancellable = self._request is not None and not (self.overdue or self.has_no_limit)
+        if is_cancellable and max_duration and now - self._started > max_duration and self._task is not None:
+            self.overdue = max_duration
             self._task.cancel()
         if self._arriving_since:
             self.check_arrival(now, limits)
@@ -227,8 +238,11 @@ class Connection(RequestReceiver):
 
 
 class Server:
-    """Creates at most ``limit`` connections. ``on_lost`` is called when one is closed. ``closing``: whether each is
-    closed after its next answer, which tells the client so."""
+    """The protocol factory of a listener, which tracks at most ``limit`` connections and enforces their timeouts.
+
+    ``on_lost`` is called when a connection closes. While ``closing`` is true, each connection closes after its next
+    response, which has ``Connection: close``.
+    """
 
     def __init__(self, handler: Handler, config: ListenerConfig, limit: int) -> None:
         self.loop = asyncio.get_running_loop()
@@ -246,23 +260,25 @@ class Server:
         self._forgot = self.loop.time()
 
     def __call__(self, client: tuple[str, int] | None = None) -> Connection:
-        """Create a connection. ``client`` is its real client, if the other end is a proxy."""
+        """Create a connection. ``client`` is the real client's address if the peer is a proxy."""
         return Connection(self, client)
 
     def disconnected(self, connection: Connection, task: asyncio.Task[None]) -> None:
-        """The client has gone. The connection counts until its task ends."""
+        """Handle a closed connection. It counts towards the limit until its task finishes."""
         task.add_done_callback(lambda _: self.connections.discard(connection))
         self.on_lost()
 
     def use(self, handler: Handler, config: ListenerConfig) -> None:
-        """Answer all future requests with ``handler``, and with other settings."""
+        """Switch to a new handler and listener configuration for all future requests."""
         self.head_cache.forget()
         self.handler, self.config, self._period = handler, config, _period(config)
 
     def start(self) -> None:
+        """Schedule the next timeout sweep."""
         self._sweeper = self.loop.call_later(self._period, self._sweep)
 
     def _sweep(self) -> None:
+        """Enforce the timeouts of all connections, clear the head cache if it is due, and schedule the next sweep."""
         now = self.loop.time()
         for connection in tuple(self.connections):
             connection.expire(now, self.config)
@@ -272,12 +288,12 @@ class Server:
         self.start()
 
     async def drain(self, seconds: float) -> None:
-        """Close idle connections now, busy ones after their answer, and all of them after ``seconds``."""
+        """Close idle connections immediately, busy ones after their response, and all of them after ``seconds``."""
         self.closing = True
         deadline = self.loop.time() + seconds
         while True:
             self.outbox.flush()
-            busy = [each for each in self.connections if each.busy]
+            busy = [connection for connection in self.connections if connection.busy]
             for connection in self.connections.difference(busy):
                 connection.close()
             if not busy or self.loop.time() >= deadline:
@@ -291,7 +307,7 @@ class Server:
 
 
 def _period(config: ListenerConfig) -> float:
-    """How often to check the limits: often enough to exceed the shortest one by at most a quarter."""
+    """Return the sweep interval: a quarter of the shortest timeout, but at most one second."""
     limits = [
         config.http_read_header_timeout,
         config.http_read_timeout,

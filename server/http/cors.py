@@ -15,7 +15,7 @@ _MAX_AGE = "300"
 
 @dataclass(frozen=True, slots=True)
 class Cors(StoredRecord):
-    """The configuration. By default, all other origins are refused."""
+    """The stored CORS configuration. By default, no cross-origin requests are allowed."""
 
     enabled: bool = False
     allowed_origins: tuple[str, ...] = ()
@@ -26,6 +26,7 @@ class Cors(StoredRecord):
         return self.enabled and ("*" in self.allowed_origins or origin in self.allowed_origins)
 
     def answer_headers(self, origin: str) -> dict[str, str]:
+        """Return the CORS headers for a response to an allowed origin."""
         headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}
         if self.allow_credentials:
             headers["Access-Control-Allow-Credentials"] = "true"

@@ -1,4 +1,4 @@
-"""The client's address and certificates if there is a proxy, from ``X-Forwarded-For`` and certificate headers.
+"""Determines the address and certificates of a client behind a proxy, from ``X-Forwarded-For`` and related headers.
 
 Only proxies in ``x_forwarded_for_authorized_addrs`` are trusted. Without this list, the headers are ignored.
 """
@@ -19,13 +19,15 @@ from ..config import ListenerConfig
 from ..config.values import Network
 from .http_request import HttpRequest
 
-_MAX_CERTIFICATES = 64 << 10  # bytes
+_MAX_CERTIFICATES = 64 << 10
 _SEQUENCE = b"0"  # the tag with which a certificate begins in DER
 
 
 def client_address(request: HttpRequest, listener: ListenerConfig) -> str:
-    """The client's IP address as text; ``""`` for a Unix socket. Raises InvalidRequest if the header is missing or not
-    from a trusted proxy, and the listener rejects that."""
+    """Return the client's IP address, using X-Forwarded-For from a trusted proxy. It is empty for a Unix socket.
+
+    Raises InvalidRequest if the header is malformed, or if it is missing or untrusted and the listener rejects that.
+    """
     peer = request.protocol.client
     if not listener.x_forwarded_for_authorized_addrs:
         return peer
@@ -51,15 +53,17 @@ def client_address(request: HttpRequest, listener: ListenerConfig) -> str:
 
 
 def client_certificates(request: HttpRequest, listener: ListenerConfig) -> tuple[bytes, ...]:
-    """The certificates of the client (DER), its own first: from the connection, or from the header of a proxy, which
-    has verified it. Raises InvalidRequest if the header cannot be decoded."""
+    """Return the client's certificates (DER), leaf first, from the TLS connection or from a trusted proxy's header.
+
+    Raises InvalidRequest if the header is repeated or cannot be decoded.
+    """
     name = listener.x_forwarded_for_client_cert_header
     if not name:
         return request.protocol.certificates
-    text, *more = request.headers.getall(name, [""])
-    if not (text or more) or not is_within(request.protocol.client, listener.x_forwarded_for_authorized_addrs):
+    text, *duplicates = request.headers.getall(name, [""])
+    if not (text or duplicates) or not is_within(request.protocol.client, listener.x_forwarded_for_authorized_addrs):
         return ()
-    if more:  # the proxy has added its header to the client's
+    if duplicates:  # the proxy has added its header to the client's
         raise InvalidRequest(f"header {name} was sent more than once")
     try:
         return _decoded(text, listener.x_forwarded_for_client_cert_decoders)
@@ -68,14 +72,16 @@ def client_certificates(request: HttpRequest, listener: ListenerConfig) -> tuple
 
 
 def normal(address: str | bytes) -> str:
-    """An IP address in its usual form. Proxies on dual-stack sockets name IPv4 clients by ``::ffff:192.0.2.1``. Raises
-    ValueError."""
-    found = ipaddress.ip_address(address)
-    return str((found.version == 6 and found.ipv4_mapped) or found)
+    """Return the canonical form of an IP address. Raises ValueError if it is invalid.
+
+    IPv4-mapped addresses such as ``::ffff:192.0.2.1``, which dual-stack proxies report, are converted to IPv4.
+    """
+    ip = ipaddress.ip_address(address)
+    return str((ip.version == 6 and ip.ipv4_mapped) or ip)
 
 
 def is_within(peer: str, networks: Iterable[Network]) -> bool:
-    """Whether an address is in one of the networks. If it is not an address, it is not."""
+    """Return whether ``peer`` is an IP address in one of the networks."""
     try:
         address = ipaddress.ip_address(peer)
     except ValueError:
@@ -87,7 +93,7 @@ _WITH_PORT = re.compile(r"\[(?P<six>[^\]]+)\](?::\d+)?|(?P<four>[\d.]+):\d+")
 
 
 def _hop_address(hop: str) -> str:
-    """Parse an address in the header. Some proxies add the port."""
+    """Parse one X-Forwarded-For hop, ignoring the port that some proxies add."""
     match = _WITH_PORT.fullmatch(hop)
     text = (match["six"] or match["four"]) if match else hop
     try:
@@ -101,12 +107,12 @@ _ENVOY_PAIR = re.compile(rb'\s*(\w+)=(?:"((?:[^"\\]|\\.)*)"|([^";,]*+))\s*([;,]|
 
 
 def _envoy_certificate(header: bytes) -> bytes:
-    """The certificate in the last element, which comes from the nearest proxy. Raises ValueError.
+    """Extract the certificate from the last element of Envoy's XFCC header, which the nearest proxy added.
 
-    Clients choose the names in their certificates. Quoted values must therefore be skipped as a whole. Envoy does not
-    quote URIs and DNS names, so nothing that follows one is believed.
+    Clients choose the names in their certificates, so quoted values must be skipped as a whole. Envoy does not quote
+    URIs and DNS names, so nothing after one is trusted. Raises ValueError if the header is malformed or ambiguous.
     """
-    found, position = b"", 0
+    certificate, position = b"", 0
     while position < len(header):
         pair = _ENVOY_PAIR.match(header, position)
         if pair is None:
@@ -117,22 +123,25 @@ def _envoy_certificate(header: bytes) -> bytes:
                 raise ValueError("ENVOY")
             break
         if name.lower() == b"cert":
-            found = quoted or plain or b""
+            certificate = quoted or plain or b""
         if end == b",":  # another element follows
-            found = b""
+            certificate = b""
         position = pair.end()
-    return found
+    return certificate
 
 
 def _decoded(text: str, decoders: tuple[str, ...]) -> tuple[bytes, ...]:
-    """The certificates in a header (DER). Some proxies add those of CAs, after a comma. Raises ValueError."""
+    """Apply ``decoders`` to a header and return its certificates (DER). Raises ValueError if there are none.
+
+    Some proxies append CA certificates, separated by commas.
+    """
     values = [text.encode("ascii")]
     for decoder in decoders:
         match decoder:
             case "URL":
                 values = [unquote_to_bytes(value) for value in values]
             case "BASE64":
-                values = [base64.b64decode(each, validate=True) for value in values for each in value.split(b",")]
+                values = [base64.b64decode(part, validate=True) for value in values for part in value.split(b",")]
             case "RFC9440":  # section 2.1: base64 between colons
                 if not all(value.startswith(b":") and value.endswith(b":") for value in values):
                     raise ValueError(decoder)
@@ -141,11 +150,15 @@ def _decoded(text: str, decoders: tuple[str, ...]) -> tuple[bytes, ...]:
                 values = [unquote_to_bytes(_envoy_certificate(value)) for value in values]
             case _:  # PEM, or DER, as Vault calls it
                 text = b"\n".join(values).decode("ascii")
-                values = [ssl.PEM_cert_to_DER_cert(each) for each in certificates_in(text)]
-    found: list[bytes] = []
+                values = [ssl.PEM_cert_to_DER_cert(part) for part in certificates_in(text)]
+    certificates: list[bytes] = []
     for value in values:
-        whole = value.startswith(_SEQUENCE)
-        found += [value] if whole else [base64.b64decode(each, validate=True) for each in value.split(b",")]
-    if not found or not all(each.startswith(_SEQUENCE) for each in found) or sum(map(len, found)) > _MAX_CERTIFICATES:
+        is_der = value.startswith(_SEQUENCE)
+        certificates += [value] if is_der else [base64.b64decode(part, validate=True) for part in value.split(b",")]
+    if (
+        not certificates
+        or not all(part.startswith(_SEQUENCE) for part in certificates)
+        or sum(map(len, certificates)) > _MAX_CERTIFICATES
+    ):
         raise ValueError("no certificate")
-    return tuple(found)
+    return tuple(certificates)

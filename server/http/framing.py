@@ -1,49 +1,52 @@
-"""The bodies of requests on the wire (RFC 9112, section 6): with a length, or in chunks."""
+"""Request body framing (RFC 9112, section 6): Content-Length and chunked transfer encoding."""
 
 from __future__ import annotations
 
 import re
 
-_LONGEST_LINE = 4 << 10  # bytes
+_LONGEST_LINE = 4 << 10
 _MOST_TRAILERS = 128
 _CHUNK = re.compile(rb"([0-9A-Fa-f]{1,15})(?:;[^\r\n\0]*)?\r\n")  # section 7.1, with extensions
 _TRAILER = re.compile(rb"[-!#$%&'*+.^`|~\w]+:[\t\x20-\x7e\x80-\xff]*\r\n")  # a field line (RFC 9110, section 5)
 
 
 class Framing:
-    """A body of ``length`` bytes; None: a chunked one, up to the empty line after its trailers, which are ignored."""
+    """An incremental decoder for a body of ``length`` bytes, or a chunked body if it is None. Trailers are ignored."""
 
     __slots__ = ("_chunked", "_left", "_line", "_trailers", "ended")
 
     def __init__(self, length: int | None) -> None:
         self.ended = False
         self._chunked = length is None
-        self._left = length  # rest of the body, or of the current chunk; None between two chunks
+        self._left = length  # bytes left in the body or the current chunk; None between chunks
         self._line = b""  # an incomplete line
-        self._trailers: int | None = None  # their number, after the last chunk
+        self._trailers: int | None = None  # number of trailers; None before the last chunk
 
     def take(self, data: bytes) -> tuple[bytes, int]:
-        """Returns the content in ``data``, and how many bytes of ``data`` belong to the body. Raises ValueError."""
-        content, at = [], 0
-        while at < len(data) and not self.ended:
+        """Decode ``data``, and return the body content and the number of bytes consumed. Raises ValueError if it is
+        malformed.
+        """
+        content, offset = [], 0
+        while offset < len(data) and not self.ended:
             if self._left:
-                piece = data[at : at + self._left]
+                piece = data[offset : offset + self._left]
                 content.append(piece)
                 self._left -= len(piece)
-                at += len(piece)
+                offset += len(piece)
                 self.ended = not (self._left or self._chunked)
                 continue
-            end = data.find(b"\n", at) + 1 or len(data)
-            self._line += data[at:end]
-            at = end
+            end = data.find(b"\n", offset) + 1 or len(data)
+            self._line += data[offset:end]
+            offset = end
             if len(self._line) > _LONGEST_LINE:
                 raise ValueError("a line of a chunked body is too long")
             if self._line.endswith(b"\n"):
                 self._read_line(self._line)
                 self._line = b""
-        return b"".join(content), at
+        return b"".join(content), offset
 
     def _read_line(self, line: bytes) -> None:
+        """Process one line of a chunked body: a chunk terminator, a chunk size, a trailer or the final empty line."""
         if self._left == 0 and line == b"\r\n":  # the end of a chunk
             self._left = None
         elif self._left is None and self._trailers is None and (chunk := _CHUNK.fullmatch(line)):

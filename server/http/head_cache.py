@@ -13,21 +13,23 @@ from sys import intern
 from .http_request import HTTP_1_1, Head, Headers, HttpRequest, RequestConnection
 from .request_body import NO_BODY
 
-_LONGEST = 16 << 10  # bytes of a request, including its body
-_MOST = 2048  # number of cached heads, about 1 KB each
+_LONGEST = 16 << 10  # including the body
+_MOST = 2048  # each cached head takes about 1 KB
 _LINE = re.compile(rb"(GET|POST|PUT|DELETE) (/v1/[\w/.=?&%-]*) HTTP/1\.1\r\n", re.ASCII)
 """Request lines that need no parser."""
 
 
 class HeadCache:
-    """The heads of recent requests to a listener. They contain tokens, so call ``forget`` often."""
+    """Caches the parsed heads of recent requests to a listener. They contain tokens, so call ``clear`` often."""
 
     def __init__(self) -> None:
         self._headers: dict[bytes, Headers] = {}
         self._count = 0
 
     def request(self, data: bytes, protocol: RequestConnection) -> HttpRequest | None:
-        """Parse ``data`` if it is exactly one request with known headers."""
+        """Build a request from the cache if ``data`` is exactly one request with cached headers, and otherwise return
+        None.
+        """
         start = data.find(b"\r\n") + 2
         end = data.find(b"\r\n\r\n") + 4
         headers = self._headers.get(data[start:end])
@@ -39,14 +41,17 @@ class HeadCache:
         return HttpRequest(head.method, head.path, headers.fields, HTTP_1_1, True, NO_BODY, protocol, data[end:], head)
 
     def _head(self, line: bytes, headers: Headers) -> Head | None:
-        found = _LINE.fullmatch(line)
-        if found is None or len(line) > _LONGEST or self._make_room():
+        """Parse a simple request line and cache it under ``headers``. Returns None if the full parser is needed."""
+        match = _LINE.fullmatch(line)
+        if match is None or len(line) > _LONGEST or self._make_room():
             return None
-        head = headers.heads[line] = Head(intern(found[1].decode()), found[2].decode(), headers)
+        head = headers.heads[line] = Head(intern(match[1].decode()), match[2].decode(), headers)
         return head
 
     def learn(self, data: bytes, request: HttpRequest) -> None:
-        """Cache the headers of a request, if the parser has found that it is all of ``data``."""
+        """Cache the headers of a parsed request, if it is an ordinary keep-alive request that makes up all of
+        ``data``.
+        """
         headers, length = request.headers, request.content.total_bytes
         start = data.find(b"\r\n") + 2
         end = data.find(b"\r\n\r\n") + 4
@@ -60,14 +65,14 @@ class HeadCache:
         ):
             return
         section = data[start:end]
-        if section in self._headers:  # this request did not come alone, so it was not looked up
+        if section in self._headers:  # this request arrived together with another, so it was not looked up
             return
         if section.count(b"\n") == len(headers) + 1:  # otherwise a header has several lines
             self._make_room()
             self._headers[section] = Headers(headers, length)
 
     def _make_room(self) -> bool:
-        """Returns whether the cache was cleared to make room."""
+        """Count a new entry, and clear the cache if it is full. Returns whether it was cleared."""
         self._count += 1
         if self._count <= _MOST:
             return False

@@ -1,4 +1,4 @@
-"""An HTTP request, for the edge."""
+"""The HTTP request type that connections pass to the edge."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HTTP_1_0, HTTP_1_1 = (1, 0), (1, 1)
 
 
 class Target(NamedTuple):
-    """What a request asks for: an operation on a path. ``query`` has the parameters in the request line."""
+    """The parsed request line: a Vault operation, an API path and the query parameters."""
 
     op: str
     path: str
@@ -32,8 +32,11 @@ class Target(NamedTuple):
 
 @dataclass(slots=True, weakref_slot=True, eq=False)
 class Headers:
-    """The headers of requests whose body has ``length`` bytes. ``parsed`` is what the edge has parsed from them.
-    ``heads`` has the request lines that came with these headers, as bytes."""
+    """A head cache entry: the headers of requests whose body has ``length`` bytes.
+
+    ``parsed`` caches the edge's parse of them. ``heads`` maps each raw request line seen with these headers to its
+    entry.
+    """
 
     fields: CIMultiDictProxy[str]
     length: int
@@ -43,7 +46,7 @@ class Headers:
 
 @dataclass(slots=True, eq=False)
 class Head:
-    """A request line and its headers. ``target`` is what the edge has parsed from the line."""
+    """A cached request line with its headers. ``target`` caches the edge's parse of the line."""
 
     method: str
     path: str
@@ -52,7 +55,7 @@ class Head:
 
 
 class RequestConnection(Protocol):
-    """What the handler of a request can use of its connection. ``Connection`` and its base classes document it."""
+    """The part of a connection that request handlers may use. See ``Connection`` and its base classes for details."""
 
     # The client
     client: str
@@ -75,7 +78,7 @@ class RequestConnection(Protocol):
     async def drained(self) -> None: ...
     def switch(self, receiver: Callable[[bytes], object]) -> None: ...
 
-    # The current request and its time limit
+    # The current request and its timeout
     request_id: str
     forwarded: int
     overdue: float
@@ -86,10 +89,13 @@ class RequestConnection(Protocol):
 
 @dataclass(slots=True, eq=False)
 class HttpRequest:
-    """``content`` is the body as a stream. ``whole`` is the body if it arrived together with the head. ``body`` is the
-    part of the body that was read. ``known`` is the cached head. ``begun`` is whether an answer has been started, so
-    that no other can follow. ``waits`` is whether the client may wait for permission to send the body. ``share`` is the
-    memory for a large body."""
+    """A parsed HTTP request.
+
+    ``content`` is the body as a stream. ``inline_body`` is the body if it arrived together with a cached head, and
+    ``body`` is the part that has been read. ``cached_head`` is the entry in the head cache. ``response_started`` is
+    true once a response has begun, so that no other can be sent. ``expects_continue`` is true while the client may be
+    waiting for ``100 Continue``. ``reservation`` is the memory reserved for a large body.
+    """
 
     method: str
     raw_path: str
@@ -106,10 +112,12 @@ class HttpRequest:
     share: Share | None = None
 
     def invite_body(self) -> None:
-        """Ask the client for the body if it waits for that (``Expect: 100-continue``, RFC 9110 section 10.1.1). If a
-        request is rejected earlier, the client never has to send the body."""
+        """Send ``100 Continue`` if the client is waiting for it (RFC 9110 section 10.1.1).
+
+        If the request is rejected before this call, the client never has to send the body.
+        """
         if self.waits and self.protocol.transport is not None:
             self.waits = False
             if not self.content.total_bytes:
-                self.protocol.outbox.flush()  # the answer to the previous request
+                self.protocol.outbox.flush()  # the response to the previous request
                 self.protocol.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")

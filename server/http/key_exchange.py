@@ -29,13 +29,16 @@ _GROUPS: Final = {
     "secp256r1mlkem768": "SecP256r1MLKEM768",
     "secp384r1mlkem1024": "SecP384r1MLKEM1024",
 }
-"""OpenSSL's names, by Go's in lower case and without ``Curve``."""
+"""OpenSSL's group names, keyed by Go's names in lower case and without the ``Curve`` prefix."""
 
 
 def restrict(context: ssl.SSLContext, listener: ListenerConfig) -> tuple[str, ...]:
-    """Restrict ``context`` to one of the listener's groups, and return all groups that pyOpenSSL can offer. Logs a
-    warning about what is not offered or not enforced; a release ignored this setting, so the server must start."""
-    from OpenSSL import SSL  # takes long to import
+    """Restrict ``context`` to one of the listener's key exchange groups, and return all those that pyOpenSSL can offer.
+
+    Groups that cannot be offered or enforced only cause a warning, because an earlier release ignored this setting and
+    such configurations must still start.
+    """
+    from OpenSSL import SSL  # slow to import
 
     def warn(text: str) -> None:
         _log.warning("%stls_key_exchange_preferences%s", f"{listener.origin}: " if listener.origin else "", text)
@@ -56,8 +59,11 @@ def restrict(context: ssl.SSLContext, listener: ListenerConfig) -> tuple[str, ..
 
 
 def _restrict_to_one(context: ssl.SSLContext, groups: Sequence[str]) -> str | None:
-    """Prefer P-256, because every client supports it (RFC 8446, section 9.1)."""
-    for group in sorted(groups, key=lambda each: each != _P256):
+    """Restrict ``context`` to the first usable group and return it, or return None if there is none.
+
+    P-256 is preferred, because every client supports it (RFC 8446, section 9.1).
+    """
+    for group in sorted(groups, key=lambda name: name != _P256):
         with suppress(ValueError, ssl.SSLError):  # older versions of Python only know the NIST curves
             context.set_ecdh_curve(group)
             return group

@@ -1,9 +1,9 @@
-"""Sockets that serve HTTP: TCP with or without TLS, and Unix sockets.
+"""Listeners that serve HTTP over TCP, with or without TLS, or over a Unix socket.
 
-``bind`` reserves the address, so that errors are found before anything else starts. ``serve`` starts to answer. TLS
-connections are accepted here, not by the event loop, for two reasons. Each connection gets the current context, so new
-certificates take effect without closing existing connections. And clients that use plain HTTP on a TLS port get an
-explanation.
+``bind`` reserves the address, so that errors surface before anything else starts. ``serve`` starts handling requests.
+TLS connections are accepted here instead of by the event loop, for two reasons. Each connection gets the current
+context, so new certificates take effect without closing existing connections. In addition, clients that use plain HTTP
+on a TLS port get an explanation.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ from .tls import Files, ServerContext, check_dates, files_of, server_context
 
 _log = logging.getLogger("caveau.server.listeners")
 
-_RESERVED_FILES = 64  # of the process's limit, for stores, logs and audit files
+_RESERVED_FILES = 64  # file descriptors kept free for storage, logs and audit files
 _TLS_HANDSHAKE = 0x16  # the first byte of a TLS record with a handshake
-_ACME = b"\x0aacme-tls/1"  # in the encoding of ALPN
-_LONGEST_RECORD = 5 + (16 << 10)  # bytes, including the header
+_ACME = b"\x0aacme-tls/1"  # ALPN wire encoding
+_LONGEST_RECORD = 5 + (16 << 10)  # including the header
 _LOOKS = 100
 _NOT_TLS = (
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
@@ -51,28 +51,29 @@ class Listener:
         self.address = config.address  # after bind, with the actual port if it is configured as 0
         self._socket: socket.socket | None = None
         self._tls: ServerContext | None = None
-        self._files: Files = []  # from which the certificates were read
+        self._files: Files = []  # the files from which the certificates were read
         self._server: Server | None = None
         self._accepting: asyncio.AbstractServer | asyncio.Task[None] | None = None
-        self._reloads = self._reloaded = 0  # number of the last one that began, and of the last one with effect
+        self._reloads = self._reloaded = 0  # sequence numbers of the last reload started and applied
         self._pending_config: ListenerConfig | None = None  # of a reload in progress, which a later one must not undo
         self._handshakes = tasks.Group()
         self._unix_inode = 0
-        self._has_headers = config.type == "tcp" and bool(config.proxy_protocol_behavior)  # of the PROXY protocol
-        self._asks = bool(config.tls_client_ca_file)  # whether it asks clients for certificates
+        # whether the PROXY protocol is enabled
+        self._has_headers = config.type == "tcp" and bool(config.proxy_protocol_behavior)
+        self._asks = bool(config.tls_client_ca_file)  # whether client certificates are requested
         self.offer: Callable[[socket.socket], bool] | None = None
-        """Returns whether another process takes over a new connection. Set this before ``serve``."""
+        """Offers a new connection to a worker process, and returns whether it was taken. Set this before ``serve``."""
         self.proof: ssl.SSLContext | None = None
         """The TLS context for clients that request tls-alpn-01 validation (RFC 8737)."""
         self.on_lost: Callable[[], None] = lambda: None
-        """Called when a connection is closed. Set this before ``answer``."""
+        """Called when a connection is closed. Set this before ``start_handling``."""
 
     @property
     def url(self) -> str:
         return f"{self.config.scheme}://{self.address}"
 
     def bind(self) -> None:
-        """Read the certificates and reserve the address, before the event loop runs. Raises ConfigError."""
+        """Load the certificates and bind the address, before the event loop runs. Raises ConfigError on failure."""
         if self.config.type == "unix":
             self._socket = unix_socket(self.config)
             self._unix_inode = Path(self.address).stat().st_ino
@@ -84,20 +85,22 @@ class Listener:
         self._socket.setblocking(False)
 
     def load(self) -> None:
-        """Read the certificates. Raises ConfigError."""
+        """Load the TLS certificates, if the listener uses TLS. Raises ConfigError if they are unusable."""
         if self.config.scheme == "https":
             self._files = files_of(self.config)
             self._tls = server_context(self.config)
             check_dates(self.config)
 
     def answer(self, handler: Handler) -> None:
-        """Answer requests with ``handler``, which must not raise exceptions, on the connections passed to ``take``."""
+        """Start serving the connections passed to ``add_connection``, without accepting any. ``handler`` must not
+        raise.
+        """
         self._server = Server(handler, self.config, self.config.max_connections or _file_limit())
         self._server.on_lost = self.on_lost
         self._server.start()
 
     async def serve(self, handler: Handler) -> None:
-        """Like ``answer``, for all connections to the address."""
+        """Start accepting connections on the bound address, and serve them with ``handler``, which must not raise."""
         assert self._socket is not None
         self.answer(handler)
         loop, server = asyncio.get_running_loop(), self._server
@@ -111,33 +114,38 @@ class Listener:
 
     @property
     def connections(self) -> int:
+        """The number of open connections, including those still in their handshake."""
         return 0 if self._server is None else len(self._handshakes) + len(self._server.connections)
 
     @property
     def crowded(self) -> bool:
+        """Whether more than one client has sent requests recently."""
         return self._server is not None and self._server.busy_poll.crowded
 
     def change(self, new: ListenerConfig) -> None:
-        """Take over the settings that SIGHUP can change, except those of TLS: see ``reload``. Call ``use`` next."""
+        """Apply the settings that SIGHUP can change, except for TLS (see ``reload``). Call ``set_handler``
+        afterwards.
+        """
         settings = reloaded_settings(new)
         self.config = replace(self.config, **{name: settings[name] for name in settings if not name.startswith("tls_")})
 
     def use(self, handler: Handler) -> None:
-        """Answer all future requests with ``handler``, including those on open connections."""
+        """Handle all future requests with ``handler``, including those on open connections."""
         assert self._server is not None
         self._server.use(handler, self.config)
 
     def under_way(self, now: float) -> Iterator[UnderWay]:
-        """The requests that are being answered. ``now`` is in seconds since the epoch."""
+        """Yield the requests that are being handled. ``now`` is in seconds since the epoch."""
         for connection in () if self._server is None else self._server.connections:
             if request := connection.under_way(now):
                 yield request
 
     async def reload(self, changed: ListenerConfig | None = None) -> None:
-        """Read the certificate files again, for new connections. They can be other files than before, if ``changed``
-        names them. If that fails, raises ConfigError and keeps the old certificates and settings.
+        """Reload the TLS certificates for new connections, using the TLS settings of ``changed`` if it is given.
 
-        A file that the server itself gets by ACME stays the same. If its names change, it is soon replaced."""
+        On failure, raises ConfigError and keeps the old certificates and settings. The path of a certificate that the
+        server obtains through ACME does not change; if its names change, it is soon renewed.
+        """
         if self._tls is None:
             return
         self._reloads += 1
@@ -154,7 +162,7 @@ class Listener:
         finally:
             if number == self._reloads:
                 self._pending_config = None
-        if number > self._reloaded:  # else a later one was faster, and has read newer files
+        if number > self._reloaded:  # otherwise a later reload finished first, with newer files
             self._reloaded, self._tls, self.config = number, context, replace(self.config, **settings)
 
     async def _read_tls_files(self, config: ListenerConfig) -> ServerContext:
@@ -173,12 +181,14 @@ class Listener:
         return await asyncio.to_thread(server_context, config)
 
     def has_new_files(self) -> bool:
-        """Whether the certificate files have changed since they were read."""
+        """Return whether the certificate files have changed since they were loaded."""
         return self._tls is not None and self._files != files_of(self.config)
 
     def ask_for_certificates(self) -> None:
-        """Ask TLS clients for a certificate from now on, since an auth method can use it. Open connections are closed
-        after their next answer, because their clients were not asked."""
+        """Request a certificate from TLS clients from now on, because an auth method can use it.
+
+        Open connections are closed after their next response, because no certificate was requested from their clients.
+        """
         if self._asks or self.config.scheme != "https":
             return
         self._asks = True
@@ -186,7 +196,7 @@ class Listener:
             connection.closes_next = True
 
     def retire(self) -> None:
-        """Close each connection after its next answer."""
+        """Close each connection after its next response."""
         if self._server is not None:
             self._server.closing = True
 
@@ -202,7 +212,7 @@ class Listener:
         await asyncio.to_thread(self.close)
 
     def close(self) -> None:
-        """Release the address of a listener that does not serve. If it does, use ``stop``."""
+        """Release the address of a listener that is not serving. Use ``stop`` for one that is."""
         if self._socket is not None:
             self._socket.close()
         if self._unix_inode:
@@ -212,6 +222,9 @@ class Listener:
             self._unix_inode = 0
 
     async def _accept(self, listening: socket.socket, server: Server) -> None:
+        """Accept connections until cancelled, and hand each to a worker process, serve it, or reject it at the
+        limit.
+        """
         loop = asyncio.get_running_loop()
         while True:
             try:
@@ -219,7 +232,7 @@ class Listener:
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
                     _log.error("cannot accept connections on %s: %s", self.url, error.strerror)
-                    await asyncio.sleep(0.5)  # closed connections free their files
+                    await asyncio.sleep(0.5)  # wait for closing connections to free descriptors
                 continue
             if self.offer is not None and self.proof is None and self.offer(connection):
                 connection.close()
@@ -230,56 +243,64 @@ class Listener:
                 self.take(connection)
 
     def take(self, connection: socket.socket) -> None:
+        """Start serving an accepted socket, beginning with its handshake."""
         assert self._server is not None
         self._handshakes.begin(self._begin(connection, self._server))
 
     async def _begin(self, connection: socket.socket, server: Server) -> None:
+        """Read the PROXY header and perform the TLS handshake as configured, then pass the connection to ``server``."""
         loop = asyncio.get_running_loop()
         if self._tls is None and not self._has_headers:
             await loop.connect_accepted_socket(server, connection)
             return
-        seconds = self.config.http_read_header_timeout or self.config.http_read_timeout or None
+        timeout = self.config.http_read_header_timeout or self.config.http_read_timeout or None
         client = _peer(connection)  # later, the connection may be closed
-        create: Callable[[], asyncio.BaseProtocol] = server
-        taken = False
+        protocol_factory: Callable[[], asyncio.BaseProtocol] = server
+        handed_over = False
         try:
             connection.setblocking(False)
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout):
                 first = await first_byte(connection)
                 if self._has_headers:
-                    create = partial(server, await client_of_proxy(connection, client, self.config))
+                    protocol_factory = partial(server, await client_of_proxy(connection, client, self.config))
                     first = await first_byte(connection)
                 if self._tls is None:
-                    taken = True
-                    await loop.connect_accepted_socket(create, connection)
+                    handed_over = True
+                    await loop.connect_accepted_socket(protocol_factory, connection)
                 elif first == _TLS_HANDSHAKE:
                     context: ssl.SSLContext = self._tls
                     if self.proof is not None and _ACME in await client_hello(connection):
                         context = self.proof
                     elif self._asks:
                         context = await _with_client_certificates(self._tls)
-                    taken = True  # from now on, the transport closes the connection
-                    await loop.connect_accepted_socket(create, connection, ssl=context, ssl_handshake_timeout=seconds)
+                    handed_over = True  # from now on, the transport closes the connection
+                    await loop.connect_accepted_socket(
+                        protocol_factory, connection, ssl=context, ssl_handshake_timeout=timeout
+                    )
                 elif chr(first).isupper():
                     await tell_plain_client(connection)
         except (OSError, TimeoutError, EOFError) as error:  # ssl.SSLError is an OSError
             reason = "it took too long" if isinstance(error, TimeoutError) else "the client has closed the connection"
-            what = "connection" if self._tls is None else "TLS handshake"
-            _log.info("%s with %s failed: %s", what, client, str(error) or reason)
+            stage = "connection" if self._tls is None else "TLS handshake"
+            _log.info("%s with %s failed: %s", stage, client, str(error) or reason)
             self.on_lost()
         finally:
-            if not taken:
+            if not handed_over:
                 connection.close()
 
 
 async def _with_client_certificates(context: ServerContext) -> ssl.SSLContext:
-    """The context that asks for client certificates; the same one if it must not, or verifies them itself."""
+    """Return the variant of ``context`` that requests client certificates, creating it on first use.
+
+    Returns ``context`` itself if client certificates are disabled, or if it already requires and verifies them.
+    """
     if context.with_client_certificates is None and context.files is not None:
         await asyncio.to_thread(context.prepare)
     return context.with_client_certificates or context
 
 
 def _peer(connection: socket.socket) -> str:
+    """Return the peer's address for log messages."""
     try:
         return address_of(connection.getpeername())
     except OSError:  # the client has disconnected
@@ -287,12 +308,15 @@ def _peer(connection: socket.socket) -> str:
 
 
 def _file_limit() -> int:
+    """Return the default connection limit, derived from the process's limit on open files."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return max(soft - _RESERVED_FILES, 16) if soft != resource.RLIM_INFINITY else 1 << 20
 
 
 async def first_byte(connection: socket.socket) -> int:
-    """The first byte from the client. Raises EOFError."""
+    """Wait for the client's first byte and return it without consuming it. Raises EOFError if the client
+    disconnects.
+    """
     loop, ready = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(connection, ready.set)
     try:
@@ -308,7 +332,7 @@ async def first_byte(connection: socket.socket) -> int:
 
 
 async def client_hello(connection: socket.socket) -> bytes:
-    """The first TLS record from the client, or as much of it as arrives in a short time."""
+    """Return the client's first TLS record, or as much of it as arrives within a second, without consuming it."""
     record = b""
     for _ in range(_LOOKS):
         record = connection.recv(_LONGEST_RECORD, socket.MSG_PEEK)
@@ -319,7 +343,7 @@ async def client_hello(connection: socket.socket) -> bytes:
 
 
 async def tell_plain_client(connection: socket.socket) -> None:
-    """Explain to a client that uses plain HTTP that this is a TLS port."""
-    connection.recv(64 << 10)  # closing with unread data would reset the connection, and the answer would be lost
+    """Send a 400 response to a client that uses plain HTTP on a TLS port."""
+    connection.recv(64 << 10)  # closing with unread data would reset the connection and lose the response
     await asyncio.get_running_loop().sock_sendall(connection, _NOT_TLS)
     connection.shutdown(socket.SHUT_WR)

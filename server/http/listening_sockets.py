@@ -1,4 +1,4 @@
-"""Sockets that listen on the address of a listener."""
+"""Creates the listening TCP and Unix sockets of listeners."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ _BIND_REASONS = {
 
 
 def tcp_socket(config: ListenerConfig) -> socket.socket:
-    """Raises ConfigError."""
+    """Create the listening TCP socket of a listener. Raises ConfigError, with a hint, if the address cannot be
+    bound.
+    """
     host, port = split_address(config.address)
     try:
         return listening_socket(host, port)
@@ -32,16 +34,22 @@ def tcp_socket(config: ListenerConfig) -> socket.socket:
 
 
 def listening_socket(host: str, port: int) -> socket.socket:
-    """Listen at an address ("": all). As in Go, IPv4 is preferred if a name has several. Raises OSError."""
+    """Create a TCP socket that listens on ``host``, or on all addresses if it is empty. Raises OSError on failure.
+
+    As in Go, IPv4 is preferred if a name has several addresses.
+    """
     if host in ("", "::") and socket.has_dualstack_ipv6():
         return socket.create_server(("::", port), family=socket.AF_INET6, backlog=BACKLOG, dualstack_ipv6=True)
-    found = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)  # noqa: S104
-    family, _, _, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
+    candidates = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)  # noqa: S104
+    family, _, _, _, address = min(candidates, key=lambda candidate: candidate[0] != socket.AF_INET)
     return socket.create_server((str(address[0]), port), family=family, backlog=BACKLOG)
 
 
 def unix_socket(config: ListenerConfig) -> socket.socket:
-    """Create the socket without permissions at first, so that only the configured users ever have access."""
+    """Create the listening Unix socket of a listener. Raises ConfigError on failure.
+
+    The socket starts out accessible to its owner alone, so that only the configured users ever have access.
+    """
     path = Path(config.address)
     listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
@@ -62,8 +70,11 @@ def unix_socket(config: ListenerConfig) -> socket.socket:
 
 
 def _remove_stale(path: Path) -> None:
-    """Remove the socket of a server that no longer runs. Raises OSError if a program still has it, even one that does
-    not answer this user or speaks another protocol, or if it is another kind of file."""
+    """Remove a socket file left by a server that is no longer running.
+
+    Raises OSError if the file is not a socket, or if a process still holds it, even one that denies this user or speaks
+    another protocol.
+    """
     try:
         if not stat.S_ISSOCK(path.stat().st_mode):
             raise FileExistsError(errno.EEXIST, "the file exists and is not a socket")
@@ -76,6 +87,7 @@ def _remove_stale(path: Path) -> None:
 
 
 def _give_to(path: Path, config: ListenerConfig) -> None:
+    """Change the socket's owner to the configured ``socket_user`` and ``socket_group``, if they are set."""
     user, group = config.socket_user, config.socket_group
     if not user and not group:
         return

@@ -8,10 +8,10 @@ from .busy_poll import BusyPoll
 
 
 class Outbox:
-    """Collects the small answers of one turn of the event loop, and sends them together at its end.
+    """Collects the small responses of one event loop iteration, and sends them together at its end.
 
-    Sending an answer wakes up the client. This costs far more if the client's processor is asleep than if it is still
-    busy with the previous answer: a third of the total time under load.
+    Sending a response wakes the client. That costs far more if the client's CPU is asleep than if it is still busy with
+    the previous response: a third of the total time under load.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, busy_poll: BusyPoll) -> None:
@@ -19,19 +19,22 @@ class Outbox:
         self._awake = busy_poll
         self._waiting: list[tuple[asyncio.Transport, bytes]] = []
 
-    def post(self, transport: asyncio.Transport, text: bytes) -> None:
+    def post(self, transport: asyncio.Transport, data: bytes) -> None:
+        """Queue ``data`` to be written to ``transport`` at the end of this event loop iteration."""
         if not self._waiting:
             self._loop.call_soon(self.flush)
-        self._waiting.append((transport, text))
+        self._waiting.append((transport, data))
 
     @property
     def waits(self) -> bool:
+        """Whether any responses are queued."""
         return bool(self._waiting)
 
     def flush(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        for transport, text in waiting:
+        """Write all queued responses. If there is only one, busy polling may start for its client's next request."""
+        pending, self._waiting = self._waiting, []
+        for transport, data in pending:
             if not transport.is_closing():
-                transport.write(text)
-        if len(waiting) == 1:
+                transport.write(data)
+        if len(pending) == 1:
             self._awake.answered()

@@ -1,7 +1,7 @@
-"""Splits a client's data into requests (RFC 9112).
+"""Splits a client's byte stream into HTTP requests (RFC 9112).
 
-The parser for heads gets one at a time. So each can start with a method that it does not know, and an error in one
-request does not affect earlier ones.
+The head parser is given one request at a time. Each request can therefore have a method that it does not know, and an
+error in one request does not affect earlier ones.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ _WHEN_FORWARDED = 256 << 10, MAX_HEADERS + 8
 _HOST = re.compile(r"[\w.~!$&'()*+,;=:%\[\]-]*", re.ASCII)  # RFC 3986, section 3.2.2, with a port
 _VERBS = {f"{verb} ".encode(): verb for verb in ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")}
 _OTHER_VERB = b"POST "
-"""The parser for heads gets this instead of other methods. It (llhttp) does not know some, including ``LIST`` and
-``SCAN``, and handles ``CONNECT`` specially."""
+"""The method that is passed to llhttp in place of nonstandard ones. It does not know some of them, including ``LIST``
+and ``SCAN``, and treats ``CONNECT`` specially."""
 _LONGEST_VERB = 32
 _VERB = re.compile(rb"[-!#$%&'*+.^`|~\w]+ ?", re.ASCII)  # RFC 9110, section 5.6.2
 _VERSION = re.compile(rb"HTTP/\d\.\d\r\n")
@@ -34,7 +34,7 @@ _AUTHORITY = re.compile(r"[^/?#]+://[^/?#]+")
 
 @final
 class BadHttp(CaveauError):
-    """The data is not a valid request, so the start of the next one is unknown."""
+    """The data is not a valid request, so the start of the next request cannot be determined."""
 
     def __init__(self, status: int, message: str = "malformed HTTP request") -> None:
         super().__init__(message)
@@ -42,9 +42,11 @@ class BadHttp(CaveauError):
 
 
 class RequestParser:
-    """Parses the requests of a connection, to which it does not refer between them.
+    """An incremental parser for the requests of one connection. It holds no reference to the connection between
+    requests.
 
-    ``between`` is whether the next byte starts a new request. ``body`` is the body that is arriving."""
+    ``between_requests`` is true if the next byte starts a new request. ``body`` is the body that is currently arriving.
+    """
 
     __slots__ = ("_end", "_framing", "_head_parser", "_lines", "_size", "_start", "_verb", "between", "body")
 
@@ -54,12 +56,16 @@ class RequestParser:
         self._framing: Framing
         self._start = b""  # an incomplete method
         self._verb = ""
-        self._head_parser: HeadParser | None = None  # while a head arrives
+        self._head_parser: HeadParser | None = None  # set while a head is arriving
         self._size = self._lines = 0  # bytes and lines of the head so far
-        self._end = b""  # the last bytes of these
+        self._end = b""  # the last bytes of the head so far
 
     def feed(self, data: bytes, connection: RequestConnection) -> tuple[HttpRequest | None, bytes]:
-        """Returns the request if its head is now complete, and the data after its end. Raises BadHttp."""
+        """Parse more data. Returns the request if its head has just completed, and any data beyond the end of the
+        request.
+
+        Raises BadHttp if the data is malformed.
+        """
         request = None
         if self.body is None:
             request, data = self._read_head(data, connection)
@@ -75,7 +81,7 @@ class RequestParser:
         return request, data[size:]
 
     def _read_head(self, data: bytes, connection: RequestConnection) -> tuple[HttpRequest | None, bytes]:
-        """The request if its head ends in ``data``, and the data after the head."""
+        """Parse more of a head. Returns the request if the head ends in ``data``, and the data after the head."""
         if self._head_parser is None:
             data = (self._start + data).lstrip(b"\r\n")  # RFC 9112, section 2.2
             self.between, self._start = not data, b""
@@ -96,7 +102,7 @@ class RequestParser:
         if not self._lines and b"\n" in window and not _VERSION.match(window, window.index(b"\n") - _TAIL_BYTES):
             raise BadHttp(400)  # llhttp also accepts RTSP, and reports only the version number
         if (head is None) == complete:
-            raise BadHttp(400)  # the parser sees another end of the head
+            raise BadHttp(400)  # the parser disagrees about where the head ends
         if head is None:
             self._size += len(data)
             self._lines += data.count(b"\n")
@@ -106,6 +112,7 @@ class RequestParser:
         return self._request(head, connection), data[end:]
 
     def _problem(self, error: BadHead, data: bytes) -> BadHttp:
+        """Map a head parser error to a 414, 431 or 400 error."""
         if error.long_line:
             if self._lines or 0 <= data.find(b"\n") <= MAX_LINE - self._size:
                 return BadHttp(431, "a header is too long")
@@ -115,6 +122,9 @@ class RequestParser:
         return BadHttp(400)
 
     def _request(self, head: Head, connection: RequestConnection) -> HttpRequest:
+        """Validate a parsed head, set up the body framing, and build the request. Raises BadHttp if the head is
+        unacceptable.
+        """
         target, version, headers, closes = head
         keep_alive = not (closes or self._verb == "CONNECT")  # no further HTTP request may follow
         if version[0] != 1:
@@ -144,16 +154,17 @@ class RequestParser:
 
 
 def _split_verb(data: bytes) -> tuple[str, bytes] | None:
-    """The method of a request, and the request in the form for the parser. Returns None if more data is needed.
+    """Return a request's method, and its data with any method that llhttp cannot handle replaced by POST.
 
-    Data that does not begin with a method is returned unchanged, so that the parser refuses it.
+    Returns None if more data is needed. Data that does not start with a method is returned unchanged, so that the
+    parser rejects it.
     """
-    found = _VERB.match(data, 0, _LONGEST_VERB)
-    if found is None:
+    match = _VERB.match(data, 0, _LONGEST_VERB)
+    if match is None:
         return "", data
-    verb = found[0]
-    if known := _VERBS.get(verb):
-        return known, data
+    verb = match[0]
+    if standard_method := _VERBS.get(verb):
+        return standard_method, data
     if verb.endswith(b" "):
         return verb[:-1].decode(), _OTHER_VERB + data[len(verb) :]
     return None if len(verb) == len(data) < _LONGEST_VERB else ("", data)

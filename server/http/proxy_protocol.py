@@ -1,8 +1,7 @@
-"""The PROXY protocol, versions 1 and 2: a load balancer that passes on TCP connections says at their beginning who the
-client is.
+"""The PROXY protocol, versions 1 and 2, with which a TCP load balancer reports the address of the client.
 
-See https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt. Clients can write such a header, too, so
-``proxy_protocol_authorized_addrs`` lists the load balancers that are believed.
+See https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt. Clients can send such a header too, so
+``proxy_protocol_authorized_addrs`` lists the trusted load balancers.
 """
 
 from __future__ import annotations
@@ -16,21 +15,24 @@ from .forwarded import is_within, normal
 
 _TEXT: Final = b"PROXY "
 _BINARY: Final = b"\r\n\r\n\0\r\nQUIT\n"
-_LONGEST_TEXT = 107  # bytes, according to section 2.1
+_LONGEST_TEXT = 107  # section 2.1
 _ADDRESS_LENGTHS = {0x11: 4, 0x21: 16}  # bytes, by family and transport: TCP over IPv4 and over IPv6
-_WAIT = 0.01  # seconds, while a header is incomplete
+_WAIT = 0.01  # while a header is incomplete
 
 Client = tuple[str, int]
 """An IP address and a port."""
 
 
 class BadProxy(OSError):
-    """The connection must be closed. The message says why."""
+    """The PROXY header is invalid or its sender is not authorized, so the connection must be closed."""
 
 
 async def client_of_proxy(connection: socket.socket, peer: str, listener: ListenerConfig) -> Client | None:
-    """Read the header of a connection whose first data has arrived. Returns the client that it names, or None if the
-    other end, ``peer``, is the client. Raises BadProxy."""
+    """Consume the PROXY header, if any, of a connection whose first data has arrived.
+
+    Returns the client address from the header, or None if ``peer`` itself counts as the client. Raises BadProxy if the
+    header is invalid or the peer is denied.
+    """
     authorized = listener.proxy_protocol_behavior == "use_always" or is_within(
         peer, listener.proxy_protocol_authorized_addrs
     )
@@ -47,32 +49,34 @@ async def client_of_proxy(connection: socket.socket, peer: str, listener: Listen
 
 
 async def _signature(connection: socket.socket) -> bytes:
-    """The first bytes of a header, or nothing if there is none. They stay in the socket."""
+    """Return the signature of a version 1 or 2 header without consuming it, or empty bytes if there is no header."""
     while True:
-        begin = connection.recv(len(_BINARY), socket.MSG_PEEK)
+        peeked = connection.recv(len(_BINARY), socket.MSG_PEEK)
         for signature in (_TEXT, _BINARY):
-            if begin.startswith(signature):
+            if peeked.startswith(signature):
                 return signature
-        if not begin or not (_TEXT.startswith(begin) or _BINARY.startswith(begin)):
+        if not peeked or not (_TEXT.startswith(peeked) or _BINARY.startswith(peeked)):
             return b""
         await asyncio.sleep(_WAIT)
 
 
 async def _line(connection: socket.socket) -> bytes:
-    """Read a header of version 1, without the end of the line."""
+    """Read a version 1 header, and return it without the line ending."""
     while True:
-        begin = connection.recv(_LONGEST_TEXT, socket.MSG_PEEK)
-        line, end, _ = begin.partition(b"\r\n")
+        peeked = connection.recv(_LONGEST_TEXT, socket.MSG_PEEK)
+        line, end, _ = peeked.partition(b"\r\n")
         if end:
             connection.recv(len(line + end))
             return line
-        if len(begin) == _LONGEST_TEXT:
+        if len(peeked) == _LONGEST_TEXT:
             raise BadProxy("the PROXY header has no end")
         await asyncio.sleep(_WAIT)
 
 
 def _from_text(line: bytes) -> Client | None:
-    """Section 2.1: ``PROXY TCP4 CLIENT SERVER CLIENT-PORT SERVER-PORT``, or ``PROXY UNKNOWN``."""
+    """Parse a version 1 header (section 2.1): ``PROXY TCP4 CLIENT SERVER CLIENT-PORT SERVER-PORT`` or ``PROXY
+    UNKNOWN``.
+    """
     try:
         _, family, *rest = line.decode("ascii").split(" ")
         if family == "UNKNOWN":
@@ -86,7 +90,7 @@ def _from_text(line: bytes) -> Client | None:
 
 
 async def _from_binary(connection: socket.socket) -> Client | None:
-    """Read a header of version 2, according to section 2.2."""
+    """Read and parse a version 2 header (section 2.2). Returns None if it does not name a TCP client."""
     head = await _exactly(connection, len(_BINARY) + 4)
     command, family = head[12], head[13]
     rest = await _exactly(connection, int.from_bytes(head[14:]))
@@ -99,9 +103,10 @@ async def _from_binary(connection: socket.socket) -> Client | None:
 
 
 async def _exactly(connection: socket.socket, length: int) -> bytes:
+    """Read exactly ``length`` bytes. Raises BadProxy if the connection closes first."""
     loop, data = asyncio.get_running_loop(), b""
     while len(data) < length:
-        if not (more := await loop.sock_recv(connection, length - len(data))):
+        if not (chunk := await loop.sock_recv(connection, length - len(data))):
             raise BadProxy("the PROXY header is incomplete")
-        data += more
+        data += chunk
     return data

@@ -1,4 +1,4 @@
-"""Turns what a client sends into requests."""
+"""The receiving side of an HTTP connection, which turns incoming data into requests."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ if TYPE_CHECKING:
     from .head_cache import HeadCache
 
 _LINGER = 10.0
-"""For how many seconds the rest of a request is awaited and discarded, so that the client gets its last answer."""
-_LONGEST_LINGER = 60.0  # the same, if data arrives all the time
+"""How long the rest of a request is read and discarded, so that the client receives its last response."""
+_LONGEST_LINGER = 60.0  # the overall limit if data keeps arriving
 
 
 class RequestReceiver(ClientSocket):
-    """Has at most one request that is not being answered yet. Data after it is kept, and the client has to wait.
+    """Parses incoming data into requests, one at a time. Pipelined data is buffered, and reading pauses meanwhile.
 
-    ``answering``: whether a request is being answered. ``next_request``: the next one, or an error to answer with.
+    ``is_handling`` is true while a request is being handled. ``next_request`` is the next one, or an error to respond
+    with.
     """
 
     __slots__ = (
@@ -48,8 +49,8 @@ class RequestReceiver(ClientSocket):
         self._parser = RequestParser()
         self._unread = b""  # data that arrived after the next request
         self._arriving_since = 0.0  # when the current request started to arrive, or 0
-        self._body: RequestBody = NO_BODY  # that of the last request
-        self._discards = False  # whether further data is ignored, because no further request will be answered
+        self._body: RequestBody = NO_BODY  # the body of the last request
+        self._discards = False  # whether further data is ignored, because no more requests will be handled
         self._switched_to: Callable[[bytes], object] | None = None
         self._waiter: asyncio.Future[None] | None = None
 
@@ -66,9 +67,12 @@ class RequestReceiver(ClientSocket):
 
     def data_received(self, data: bytes) -> None:
         self._busy_poll.came(self)
-        if self.idle and (known := self._head_cache.request(data, cast("RequestConnection", self))) is not None:
+        if (
+            self.idle
+            and (cached_request := self._head_cache.request(data, cast("RequestConnection", self))) is not None
+        ):
             self._arriving_since = 0.0
-            self.offer(known)
+            self.offer(cached_request)
         elif self._switched_to is not None:
             self._switched_to(data)
         elif not self._discards:
@@ -78,46 +82,52 @@ class RequestReceiver(ClientSocket):
                 self._refuse(error)
 
     def _parse(self, data: bytes) -> None:
-        """Parse one request. Data after it is kept until it is answered. Raises BadHttp."""
+        """Parse at most one request, and buffer any data after it until it has been handled. Raises BadHttp if it is
+        malformed.
+        """
         parser = self._parser
         first = parser.between
         if first and (self.next_request is not None or self.answering):
             self._keep(data)
             return
-        request, behind = parser.feed(data, cast("RequestConnection", self))
+        request, rest = parser.feed(data, cast("RequestConnection", self))
         if parser.between:
             self._arriving_since = 0.0
         elif not self._arriving_since:
             self._arriving_since = self.loop.time()
-        if behind:
-            self._keep(behind)
+        if rest:
+            self._keep(rest)
         if request is not None:
             self._body = request.content
-            if first and parser.between and not behind:
+            if first and parser.between and not rest:
                 self._head_cache.learn(data, request)
             self.offer(request)
 
     def _keep(self, data: bytes) -> None:
-        """Keep data for later, and stop reading until then."""
+        """Buffer pipelined data, and pause reading until it is processed."""
         self._unread += data
         if self.transport is not None:
             self.transport.pause_reading()
 
     def read_on(self) -> None:
-        """The last request was answered: process the data that has arrived after it."""
+        """Resume reading after a response, starting with any buffered data."""
         if self._unread and self.transport is not None:
-            behind, self._unread = self._unread, b""
+            rest, self._unread = self._unread, b""
             self.transport.resume_reading()
-            self.data_received(behind)
+            self.data_received(rest)
 
     def switch(self, receiver: Callable[[bytes], object]) -> None:
-        """Pass all further data to ``receiver``, because the client no longer uses HTTP on this connection. When the
-        client has disconnected, it is called without data."""
+        """Pass all further data to ``receiver``, because the connection was upgraded from HTTP.
+
+        When the client disconnects, ``receiver`` is called with empty bytes.
+        """
         self._switched_to = receiver
         self.read_on()
 
     def _refuse(self, error: BadHttp) -> None:
-        """Answer with an error about the client's data, and stop reading."""
+        """Ignore all further data and report ``error``: as the next response, or to the reader of an incomplete
+        body.
+        """
         self._discards, self._arriving_since = True, 0.0
         if self._body.is_eof():
             self.offer(error)
@@ -127,11 +137,12 @@ class RequestReceiver(ClientSocket):
     # Waiting for requests
 
     def offer(self, request: HttpRequest | BadHttp) -> None:
+        """Make a request, or a parse error, the next one to handle, and wake the connection's task."""
         self.next_request = request
         self._wake()
 
     def wait(self) -> asyncio.Future[None]:
-        """Wait for the next request, or until the client has disconnected."""
+        """Return a future that resolves when the next request arrives or the client disconnects."""
         self._waiter = self.loop.create_future()
         return self._waiter
 
@@ -143,14 +154,18 @@ class RequestReceiver(ClientSocket):
 
     @property
     def idle(self) -> bool:
-        """Whether the connection waits for a request, and no data has arrived."""
+        """Whether the connection is waiting for a request, and none of it has arrived."""
         return self._waiter is not None and self._parser.between and not self._discards
 
     @property
     def busy(self) -> bool:
+        """Whether a request is arriving, queued or being handled."""
         return self.answering or self.next_request is not None or not self._parser.between
 
     def check_arrival(self, now: float, limits: ListenerConfig) -> None:
+        """Enforce the read timeouts: close a connection that has sent nothing, or respond with 408 to a partial
+        request.
+        """
         limit = limits.http_read_timeout
         if self._parser.body is None:
             limit = limits.http_read_header_timeout or limit
@@ -163,24 +178,27 @@ class RequestReceiver(ClientSocket):
     # After the last request
 
     async def body_ends(self) -> bool:
-        """Read the rest of the last request's body, and discard it. Returns whether it is complete."""
+        """Read and discard the rest of the last request's body. Returns whether it arrived completely in time."""
         body, time = self._body, self.loop.time
-        end = time() + _LONGEST_LINGER
+        deadline = time() + _LONGEST_LINGER
         try:
             async with asyncio.timeout(_LINGER) as limit:
                 while not body.is_eof():
                     await body.readany()
-                    limit.reschedule(min(time() + _LINGER, end))
-        except Exception:  # too late, or an invalid body
+                    limit.reschedule(min(time() + _LINGER, deadline))
+        except Exception:  # a timeout or an invalid body
             self._arriving_since = 0.0
         return body.is_eof()
 
     async def linger(self) -> None:
-        """If the client still sends data, let it read its last answer before the connection closes. Otherwise the
-        connection would be reset, and the answer lost (RFC 9112, section 9.6). TLS handles this itself."""
+        """Half-close the connection and discard incoming data for a while, if the client is still sending.
+
+        Closing immediately would reset the connection and lose the last response (RFC 9112, section 9.6). TLS handles
+        this itself.
+        """
         transport = self.transport
-        sends = self._discards or self._unread or self._arriving_since
-        if transport is None or not sends or not transport.can_write_eof():
+        still_sending = self._discards or self._unread or self._arriving_since
+        if transport is None or not still_sending or not transport.can_write_eof():
             return
         self._discards, self._arriving_since = True, 0.0
         transport.write_eof()

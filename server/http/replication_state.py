@@ -1,5 +1,4 @@
-"""``X-Vault-Index``: a state of the cluster's store, with which a client can require that later reads are at least as
-recent.
+"""The ``X-Vault-Index`` header, with which a client requires later reads to reflect at least a given storage state.
 
 The value is base64 of ``v1:<cluster id>:<index>:<index>:``, which Vault's clients can merge and compare. OpenBao's
 format, base64 of the JSON object ``{"cluster": ..., "value": <index>}``, is also accepted.
@@ -18,12 +17,13 @@ POLICIES = frozenset({"", "fail", "forward-active-node"})
 
 
 class Index(NamedTuple):
-    """A state of a cluster."""
+    """A replication state: a cluster ID and an index in its storage."""
 
     cluster: str
     value: int
 
     def text(self) -> str:
+        """Encode the state as a header value in Vault's format."""
         return base64.b64encode(f"v1:{self.cluster}:{self.value}:{self.value}:".encode()).decode()
 
     @property
@@ -32,13 +32,13 @@ class Index(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Index:
-        """Raises ValueError."""
+        """Parse a header value in Vault's or OpenBao's format. Raises ValueError if it is malformed."""
         raw = base64.b64decode(text, validate=True)
         if not raw.startswith(b"v1:"):
-            given = jsontext.loads(raw)
-            if not isinstance(given, dict):
+            decoded = jsontext.loads(raw)
+            if not isinstance(decoded, dict):
                 return cls("", 0)
-            value = given.get("value", 0)
-            return cls(str(given.get("cluster", "")), int(value) if isinstance(value, int | str) else 0)
-        _, cluster, own, replicated, _ = raw.decode().split(":")
-        return cls(cluster, max(int(own), int(replicated)))
+            value = decoded.get("value", 0)
+            return cls(str(decoded.get("cluster", "")), int(value) if isinstance(value, int | str) else 0)
+        _, cluster, local, replicated, _ = raw.decode().split(":")
+        return cls(cluster, max(int(local), int(replicated)))

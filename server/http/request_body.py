@@ -6,20 +6,22 @@ import asyncio
 from typing import Self
 
 _MOST = 64 << 10
-"""If this number of bytes waits to be read, the client has to wait too."""
-_PIECE = 64  # bytes that Python needs for each piece in addition
+"""Reading from the client pauses while more than this many bytes are buffered."""
+_PIECE = 64  # Python's memory overhead per chunk
 
 
 class RequestBody:
-    """Its methods are like those of ``aiohttp.StreamReader``. ``total_bytes``: how much has arrived."""
+    """A request body stream, with methods like those of ``aiohttp.StreamReader``. ``total_bytes`` counts received
+    bytes.
+    """
 
     __slots__ = ("_ended", "_error", "_paused", "_pieces", "_transport", "_waiter", "_waiting", "total_bytes")
 
     def __init__(self, transport: asyncio.Transport | None) -> None:
-        """Without ``transport``, there is no body."""
+        """Create a body that arrives over ``transport``, or an empty one if that is None."""
         self._transport = transport
         self._pieces: list[bytes] = []
-        self._waiting = 0  # size of the pieces
+        self._waiting = 0  # size of the buffered chunks, including overhead
         self._ended = transport is None
         self._paused = False
         self._error: Exception | None = None
@@ -27,7 +29,7 @@ class RequestBody:
         self.total_bytes = 0
 
     def feed(self, data: bytes, *, ended: bool) -> None:
-        """More of the body has arrived. ``ended``: this was the last part."""
+        """Append received data, pausing the transport if the buffer is full. ``ended`` marks the last part."""
         if data:
             self._pieces.append(data)
             self._waiting += len(data) + _PIECE
@@ -39,21 +41,21 @@ class RequestBody:
         self._wake()
 
     def set_exception(self, error: Exception) -> None:
-        """Whoever reads the body gets this exception. It has no effect on a complete body."""
+        """Make readers of the body raise ``error``. This has no effect on a complete body."""
         if not self._ended:
             self._error = error
             self._wake()
 
     def is_eof(self) -> bool:
-        """Whether all of it has arrived."""
+        """Return whether the whole body has arrived."""
         return self._ended
 
     def at_eof(self) -> bool:
-        """Whether all of it was read."""
+        """Return whether the whole body has arrived and been read."""
         return self._ended and not self._pieces
 
     def read_nowait(self) -> bytes:
-        """What has arrived since the last call."""
+        """Return and clear the buffered data, and resume reading if it was paused."""
         data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
         self._pieces.clear()
         self._waiting = 0
@@ -63,7 +65,7 @@ class RequestBody:
         return data
 
     async def readany(self) -> bytes:
-        """Wait for more, and return it. Returns nothing at the end."""
+        """Wait for data and return it. Returns empty bytes at the end of the body."""
         while not (self._pieces or self._ended or self._error):
             await self._change()
         if self._error is not None:
@@ -71,13 +73,14 @@ class RequestBody:
         return self.read_nowait()
 
     async def arrive(self) -> None:
-        """Wait until all of it has arrived, or so much that the client has to wait."""
+        """Wait until the whole body has arrived or the buffer is full, without consuming anything."""
         while not (self._paused or self._ended or self._error):
             await self._change()
         if self._error is not None:
             raise self._error
 
     async def _change(self) -> None:
+        """Wait until data, the end of the body or an error arrives."""
         self._waiter = asyncio.get_running_loop().create_future()
         try:
             await self._waiter

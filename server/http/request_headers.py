@@ -1,4 +1,4 @@
-"""The headers of a request that the server evaluates: token, namespace, and options for the answer."""
+"""The request headers that the server evaluates: the token, the namespace, and response options."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from .replication_state import INCONSISTENT, INDEX, POLICIES, Index
 
 
 class RequestHeaders(NamedTuple):
-    """``namespace`` ends in a slash, and is empty for the root namespace. ``wrap_ttl`` is in seconds, or None without
-    the header. ``media`` is the type of the body, in lower case and without parameters."""
+    """The parsed Vault headers of a request.
+
+    ``namespace`` ends in a slash, or is empty for the root namespace. ``wrap_ttl`` is in seconds, or None if the header
+    is absent. ``media`` is the body's media type, in lower case and without parameters.
+    """
 
     token: str
     namespace: str
@@ -21,7 +24,7 @@ class RequestHeaders(NamedTuple):
 
     @classmethod
     def read(cls, headers: Mapping[str, str]) -> RequestHeaders:
-        """Parse the headers. Raises InvalidRequest."""
+        """Parse the headers. Raises InvalidRequest if the wrap TTL or a consistency header is invalid."""
         token = headers.get("X-Vault-Token")
         if not token and (authorization := headers.get("Authorization")) is not None:
             scheme, _, credentials = authorization.partition(" ")
@@ -52,7 +55,7 @@ def _wrap_seconds(text: str) -> float:
 
 
 def _check_consistency(headers: Mapping[str, str]) -> None:
-    """Raises InvalidRequest if the headers for consistency are invalid."""
+    """Raise InvalidRequest if ``X-Vault-Index`` or ``X-Vault-Inconsistent`` is invalid."""
     if index := headers.get(INDEX):
         try:
             Index.parse(index)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("caveau.server.tls")
 
 Files = list[tuple[str, int, int, int]]
-"""Path, inode, size and time of the last change."""
+"""The path, inode, size and modification time of each file."""
 _LONGEST_CHAIN = 8
 _VERSIONS = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 
@@ -46,15 +46,19 @@ _SUITES = {
 
 
 class ServerContext(ssl.SSLContext):
-    """The TLS context of a listener. ``files``: its certificates and their key (PEM), if clients may be asked for a
-    certificate that only the auth method verifies."""
+    """The TLS context of a listener.
+
+    ``files`` holds its certificate chain and key (PEM) if it may request client certificates that only the auth method
+    verifies.
+    """
 
     files: tuple[bytes, bytes] | None = None
     with_client_certificates: ClientCertificateContext | None = None
-    """The same, but asks for client certificates. Available after ``prepare``."""
+    """A variant of this context that requests client certificates. Available after ``prepare``."""
     groups: tuple[str, ...] = ()
     with_all_groups: ClientCertificateContext | None = None
-    """If the key exchange is restricted to ``groups``, this one accepts the connections (see ``key_exchange.py``)."""
+    """The context that accepts connections if the key exchange is restricted to ``groups`` (see
+    ``key_exchange.py``)."""
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> Any:
         if self.with_all_groups is not None:
@@ -62,10 +66,12 @@ class ServerContext(ssl.SSLContext):
         return super().wrap_bio(*arguments, **options)
 
     def prepare(self) -> None:
-        """Create ``with_client_certificates``, if clients may be asked. This takes a moment."""
+        """Create ``with_client_certificates``, if client certificates may be requested. This is slow, so call it in a
+        thread.
+        """
         if self.files is None:
             return
-        from OpenSSL.SSL import Error  # takes long to import
+        from OpenSSL.SSL import Error  # slow to import
 
         from .client_certificates import ClientCertificateContext
 
@@ -77,17 +83,17 @@ class ServerContext(ssl.SSLContext):
 
 
 def files_of(listener: ListenerConfig) -> Files:
-    """Those that ``server_context`` reads."""
-    found = Files()
+    """Return the path, inode, size and modification time of a listener's TLS files, for detecting changes."""
+    stats = Files()
     for path in filter(None, (listener.tls_cert_file, listener.tls_key_file, listener.tls_client_ca_file)):
-        with suppress(OSError):  # it is just being replaced
+        with suppress(OSError):  # the file is being replaced
             status = os.stat(path)
-            found.append((path, status.st_ino, status.st_size, status.st_mtime_ns))
-    return found
+            stats.append((path, status.st_ino, status.st_size, status.st_mtime_ns))
+    return stats
 
 
 def server_context(listener: ListenerConfig) -> ServerContext:
-    """A new context from the listener's files. Raises ConfigError, which names the file and the remedy."""
+    """Create a TLS context from the listener's files. Raises ConfigError, which names the file and the fix."""
     context = without_files(listener)
     _load_chain(context, listener)
     _check_clients(context, listener)
@@ -97,7 +103,8 @@ def server_context(listener: ListenerConfig) -> ServerContext:
 
 
 def _restrict_key_exchange(context: ServerContext, listener: ListenerConfig) -> None:
-    from OpenSSL.SSL import Error  # takes long to import
+    """Apply ``tls_key_exchange_preferences``, with a pyOpenSSL context unless client certificates are verified."""
+    from OpenSSL.SSL import Error  # slow to import
 
     from .client_certificates import ClientCertificateContext
 
@@ -111,23 +118,23 @@ def _restrict_key_exchange(context: ServerContext, listener: ListenerConfig) -> 
 
 
 def check_dates(listener: ListenerConfig) -> None:
-    """Log a warning if clients refuse the certificate of a listener because of its dates."""
+    """Log a warning if the listener's certificate has expired or is not valid yet."""
     from cryptography import x509
 
     try:
         certificate = x509.load_pem_x509_certificate(Path(listener.tls_cert_file).read_bytes())
     except (OSError, ValueError):  # OpenSSL has accepted it
         return
-    begin, end, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, datetime.now(UTC)
-    where = listener.tls_cert_file
-    if now > end:
-        _log.warning("clients refuse the certificate in %s: it expired at %s. Replace it", where, end)
-    elif now < begin:
-        _log.warning("clients refuse the certificate in %s: it is valid from %s. Check the clock", where, begin)
+    not_before, not_after, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, datetime.now(UTC)
+    path = listener.tls_cert_file
+    if now > not_after:
+        _log.warning("clients refuse the certificate in %s: it expired at %s. Replace it", path, not_after)
+    elif now < not_before:
+        _log.warning("clients refuse the certificate in %s: it is valid from %s. Check the clock", path, not_before)
 
 
 def without_files(listener: ListenerConfig) -> ServerContext:
-    """The part of the context that needs no files. Raises ConfigError."""
+    """Create a TLS context with the listener's versions and cipher suites, but no certificates. Raises ConfigError."""
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = _VERSIONS.get(listener.tls_min_version, ssl.TLSVersion.TLSv1_2)  # no older ones
     context.maximum_version = _VERSIONS[listener.tls_max_version]
@@ -139,25 +146,27 @@ def without_files(listener: ListenerConfig) -> ServerContext:
 
 
 def sent_certificates(tls: ssl.SSLObject) -> tuple[bytes, ...]:
-    """The certificates that the client has sent (DER), its own first, and no others if it resumes a session."""
-    if (asked := getattr(tls, "certificates", None)) is not None:
-        return tuple(asked()[:_LONGEST_CHAIN])
-    own = tls.getpeercert(binary_form=True)
-    if own is None:
+    """Return the certificates that the client sent (DER), leaf first. A resumed session has only the leaf."""
+    if (get_certificates := getattr(tls, "certificates", None)) is not None:
+        return tuple(get_certificates()[:_LONGEST_CHAIN])
+    leaf = tls.getpeercert(binary_form=True)
+    if leaf is None:
         return ()
     if sys.version_info >= (3, 13):
-        sent = tls.get_unverified_chain()
+        chain = tls.get_unverified_chain()
     else:  # the same method, before it became public
-        found = tls._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
-        sent = [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in found or ()]
-    return (own, *sent[1:_LONGEST_CHAIN])
+        raw_chain = tls._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
+        chain = [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in raw_chain or ()]
+    return (leaf, *chain[1:_LONGEST_CHAIN])
 
 
 def _wrong(listener: ListenerConfig, message: str) -> ConfigError:
+    """Build a ConfigError whose message starts with the listener's location in the configuration."""
     return ConfigError(f"{listener.origin}: {message}" if listener.origin else message)
 
 
 def _readable(listener: ListenerConfig, name: str) -> str:
+    """Return the path in the listener setting ``name``. Raises ConfigError if the file cannot be read."""
     path: str = getattr(listener, name)
     try:
         Path(path).read_bytes()
@@ -167,15 +176,18 @@ def _readable(listener: ListenerConfig, name: str) -> str:
 
 
 def _load_chain(context: ssl.SSLContext, listener: ListenerConfig) -> None:
+    """Load the listener's certificate chain and key. Raises ConfigError if they are unreadable, encrypted or
+    mismatched.
+    """
     certificate, key = _readable(listener, "tls_cert_file"), _readable(listener, "tls_key_file")
 
-    def encrypted() -> NoReturn:
+    def reject_encrypted_key() -> NoReturn:
         raise _wrong(
             listener, f"tls_key_file: {key} is encrypted; give a key without a passphrase, readable by the server only"
         )
 
     try:
-        context.load_cert_chain(certificate, key, password=encrypted)
+        context.load_cert_chain(certificate, key, password=reject_encrypted_key)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             message = f"tls_key_file: {key} is not the key of the certificate in {certificate}"
@@ -187,15 +199,17 @@ def _load_chain(context: ssl.SSLContext, listener: ListenerConfig) -> None:
 
 
 def _check_clients(context: ServerContext, listener: ListenerConfig) -> None:
-    """Decide whether clients need a certificate, or may be asked for one. As in Vault, ``tls_client_ca_file`` matters
-    only if they need one."""
+    """Configure whether client certificates are required, may be requested, or are disabled.
+
+    As in Vault, ``tls_client_ca_file`` matters only if they are required.
+    """
     trusted = "" if listener.tls_disable_client_certs else listener.tls_client_ca_file
     if trusted:
         path = _readable(listener, "tls_client_ca_file")
         try:
             context.load_verify_locations(path)
         except ssl.SSLError:
-            reason = f" ({spoilt})" if (spoilt := pem_mistake(path)) else ""
+            reason = f" ({pem_error})" if (pem_error := pem_mistake(path)) else ""
             raise _wrong(listener, f"tls_client_ca_file: {path} holds no PEM certificates{reason}") from None
     if listener.tls_require_and_verify_client_cert:
         if not trusted:
@@ -209,18 +223,21 @@ def _check_clients(context: ServerContext, listener: ListenerConfig) -> None:
 
 
 def _set_ciphers(context: ssl.SSLContext, listener: ListenerConfig) -> None:
-    given = [name.upper() for name in listener.tls_cipher_suites]
-    names = [name for name in given if not _INSECURE.search(name)]
-    if len(names) < len(given):
+    """Apply ``tls_cipher_suites``, dropping RC4 and 3DES. Raises ConfigError for unknown suites, or if all are
+    insecure.
+    """
+    configured = [name.upper() for name in listener.tls_cipher_suites]
+    names = [name for name in configured if not _INSECURE.search(name)]
+    if len(names) < len(configured):
         if not names:
             raise _wrong(listener, "tls_cipher_suites: all of these are insecure and not offered")
-        where = f"{listener.origin}: " if listener.origin else ""
-        _log.warning("%stls_cipher_suites: suites with RC4 and 3DES are insecure and not offered", where)
+        prefix = f"{listener.origin}: " if listener.origin else ""
+        _log.warning("%stls_cipher_suites: suites with RC4 and 3DES are insecure and not offered", prefix)
     if unknown := [name for name in names if name not in _SUITES and name not in _TLS13]:
-        known = ", ".join(sorted((*_TLS13, *_SUITES)))
-        raise _wrong(listener, f"tls_cipher_suites: {unknown[0][:64]} is not one of {known}")
-    chosen = [_SUITES[name] for name in names if name in _SUITES]
-    if not chosen and listener.tls_min_version != "tls13":
+        supported = ", ".join(sorted((*_TLS13, *_SUITES)))
+        raise _wrong(listener, f"tls_cipher_suites: {unknown[0][:64]} is not one of {supported}")
+    openssl_names = [_SUITES[name] for name in names if name in _SUITES]
+    if not openssl_names and listener.tls_min_version != "tls13":
         context.minimum_version = ssl.TLSVersion.TLSv1_3  # no suites for TLS 1.2 remain
-    elif chosen:
-        context.set_ciphers(":".join(chosen))
+    elif openssl_names:
+        context.set_ciphers(":".join(openssl_names))

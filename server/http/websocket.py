@@ -1,4 +1,4 @@
-"""WebSockets (RFC 6455), for clients that prefer them to an endless answer."""
+"""WebSockets (RFC 6455), for clients that prefer them to a streaming response."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 _KEY: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # section 1.3
 _GOING_AWAY: Final = 1001  # section 7.4.1
-_LONGEST: Final = 4096  # bytes of a message from the client, which has nothing to say
+_LONGEST: Final = 4096  # clients are not expected to send messages
 _PING_SECONDS: Final = 30.0  # proxies close connections that are idle for longer
 
 
 def accept(request: HttpRequest) -> str:
-    """The value of Sec-WebSocket-Accept for a valid opening handshake (section 4.2), or an empty string."""
+    """Return the Sec-WebSocket-Accept value for a valid opening handshake (section 4.2), or else an empty string."""
     headers = request.headers
     if (
         request.method != "GET"
@@ -42,7 +42,7 @@ def accept(request: HttpRequest) -> str:
 
 
 class WebSocket(Stream):
-    """An answer that continues as a WebSocket. Each of ``pieces`` is a text message."""
+    """A response that upgrades the connection to a WebSocket, and sends each of ``pieces`` as a text message."""
 
     __slots__ = ()
 
@@ -50,6 +50,9 @@ class WebSocket(Stream):
         super().__init__(101, pieces, {**headers, "Sec-WebSocket-Accept": accepted})
 
     async def send(self, request: HttpRequest) -> None:
+        """Complete the upgrade, then send messages and keep-alive pings until the stream ends or the client
+        disconnects.
+        """
         websocket = await asyncio.to_thread(_open)
         transport, connection = self._transport(request), request.protocol
 
@@ -65,7 +68,7 @@ class WebSocket(Stream):
                 websocket.receive_data(data)
             else:
                 websocket.receive_eof()
-            websocket.events_received()  # pings are answered already, and the client has nothing else to say
+            websocket.events_received()  # discard them: pings already have their pongs, and messages are ignored
             transmit()
 
         connection.outbox.flush()
@@ -73,18 +76,18 @@ class WebSocket(Stream):
         transport.write(self._head(request, ""))
         self.keep_alive = False
         connection.switch(receive)
-        sent = connection.loop.time()
+        last_sent_at = connection.loop.time()
         async with contextlib.aclosing(self._pieces) as pieces:  # type: ignore[type-var]  # as in Stream
             async for piece in pieces:
                 if transport.is_closing() or connection.half_closed:
                     return
                 if piece:
                     websocket.send_text(piece)
-                elif connection.loop.time() - sent > _PING_SECONDS:
+                elif connection.loop.time() - last_sent_at > _PING_SECONDS:
                     websocket.send_ping(b"")
                 else:
                     continue
-                sent = connection.loop.time()
+                last_sent_at = connection.loop.time()
                 transmit()
                 if connection.writing_paused:
                     await self._drained(request, transport)
@@ -94,6 +97,7 @@ class WebSocket(Stream):
 
 
 def _open() -> Protocol:
-    from websockets.protocol import Protocol, Side  # takes long, and few servers need it
+    """Create the server side of a sans-I/O WebSocket protocol."""
+    from websockets.protocol import Protocol, Side  # slow to import, and few servers need it
 
     return Protocol(Side.SERVER, max_size=_LONGEST)

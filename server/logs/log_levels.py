@@ -1,7 +1,7 @@
-"""Log levels: the server's level, levels of single loggers, and those of additional watchers.
+"""Log levels: the server's level, per-logger overrides, and the levels of log watchers.
 
-A watcher (``sys/monitor``) can have a lower level than the log. So Python's loggers pass all records that anything
-needs, and each handler filters them.
+A watcher (``sys/monitor``) can have a lower level than the server log. Python's loggers therefore emit every record
+that any handler needs, and each handler filters them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _ROOT = logging.getLogger("caveau")
 _PREFIXES = ("caveau.server.", "caveau.")
 
 _base = [logging.INFO]
-_single: dict[str, int] = {}  # by the logger's name in Python
+_single: dict[str, int] = {}  # by Python logger name
 _watched: list[int] = []
 
 Levels = tuple[int, dict[str, int], list[int]]
@@ -30,7 +30,7 @@ on_change: list[Callable[[Levels], None]] = []
 
 
 def parse(text: str) -> int:
-    """The number of a level. Raises ValueError."""
+    """Return the numeric level for a level name. Raises ValueError if the name is unknown."""
     name = text.strip().lower()
     try:
         return LEVELS[_ALSO.get(name, name)]
@@ -39,11 +39,12 @@ def parse(text: str) -> int:
 
 
 def shown_name(name: str) -> str:
-    """The name of a logger in log lines."""
+    """Return a logger's name as it appears in log lines, without the ``caveau.server.`` prefix."""
     return name.removeprefix("caveau.").removeprefix("server.")
 
 
 def of_server() -> int:
+    """Return the server's log level."""
     return _base[0]
 
 
@@ -54,7 +55,7 @@ def set_server(level: int) -> None:
 
 
 def set_all(level: int | None) -> None:
-    """Set the level of all loggers. With ``None``, they use the server's level again."""
+    """Override the level of all loggers. With None, they use the server's level again."""
     _single.clear()
     if level is not None:
         _single[_ROOT.name] = level
@@ -62,20 +63,25 @@ def set_all(level: int | None) -> None:
 
 
 def set_one(name: str, level: int | None) -> None:
-    """Set the level of a logger and those below it; None: the server's. Raises KeyError if it does not exist."""
-    known = _find(name)
+    """Override the level of a logger and its children, or remove the override if ``level`` is None.
+
+    Raises KeyError if no logger has this display name.
+    """
+    logger_name = _find(name)
     if level is None:
-        _single.pop(known, None)
+        _single.pop(logger_name, None)
     else:
-        _single[known] = level
+        _single[logger_name] = level
     _apply()
 
 
 def each() -> dict[str, int]:
+    """Return the effective level of every logger, by display name."""
     return {shown_name(name): level_of(name) for name in sorted(_names())}
 
 
 def one(name: str) -> int | None:
+    """Return the effective level of the logger with this display name, or None if it does not exist."""
     try:
         return level_of(_find(name))
     except KeyError:
@@ -83,7 +89,9 @@ def one(name: str) -> int | None:
 
 
 def level_of(name: str) -> int:
-    """The level for the logger with this name in Python: its own, or that of the nearest parent."""
+    """Return the effective level for a Python logger name: its override, its nearest parent's, or the server's
+    level.
+    """
     while _single and name:
         if (level := _single.get(name)) is not None:
             return level
@@ -92,7 +100,7 @@ def level_of(name: str) -> int:
 
 
 def watch(level: int) -> None:
-    """Produce records from this level on, for an additional handler."""
+    """Make loggers emit records at ``level`` and above, for an additional handler. Undo this with ``unwatch``."""
     _watched.append(level)
     _apply()
 
@@ -103,18 +111,20 @@ def unwatch(level: int) -> None:
 
 
 def current() -> Levels:
+    """Return all level settings, for ``restore`` in another process."""
     return _base[0], _single, _watched
 
 
 def take_over(levels: Levels) -> None:
+    """Replace all level settings with those that ``snapshot`` returned in another process."""
     _single.clear()
-    _base[0], single, _watched[:] = levels
-    _single.update(single)
+    _base[0], overrides, _watched[:] = levels
+    _single.update(overrides)
     _apply()
 
 
 class OfServer(logging.Filter):
-    """Selects the records for the server's own log."""
+    """Drops the records that were emitted only for a watcher or another logger's override from the server log."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         return not (_watched or _single) or record.levelno >= level_of(record.name) or not _is_ours(record.name)
@@ -125,15 +135,20 @@ def _is_ours(name: str) -> bool:
 
 
 def _names() -> list[str]:
-    found = _ROOT.manager.loggerDict
-    return [name for name, each in found.items() if name.startswith(_PREFIXES) and isinstance(each, logging.Logger)]
+    """Return the Python names of all of Caveau's loggers."""
+    loggers = _ROOT.manager.loggerDict
+    return [
+        name for name, logger in loggers.items() if name.startswith(_PREFIXES) and isinstance(logger, logging.Logger)
+    ]
 
 
 def _find(name: str) -> str:
-    return {shown_name(each): each for each in _names()}[name]
+    """Return the Python name of the logger with this display name. Raises KeyError if there is none."""
+    return {shown_name(logger_name): logger_name for logger_name in _names()}[name]
 
 
 def _apply() -> None:
+    """Set Caveau's root logger to the lowest level in use, and call the ``on_change`` callbacks."""
     _ROOT.setLevel(min([_base[0], *_single.values(), *_watched]))
-    for tell in on_change:
-        tell(current())
+    for callback in on_change:
+        callback(current())

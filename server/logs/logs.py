@@ -30,7 +30,7 @@ _TOKEN = re.compile(r"\b(hv[sbr]\.)[A-Za-z0-9_-]{8,}")
 
 
 def values(**pairs: Any) -> Mapping[str, Mapping[str, Any]]:
-    """Named values for a log line, as ``extra``."""
+    """Return the ``extra`` argument that attaches key-value pairs to a log line."""
     return {"values": pairs}
 
 
@@ -43,17 +43,19 @@ def _time(record: logging.LogRecord) -> str:
 
 
 def _masked(text: str) -> str:
+    """Mask the Vault tokens in ``text``."""
     return _TOKEN.sub(r"\1(masked)", text)
 
 
 def _pairs(record: logging.LogRecord) -> Iterator[tuple[str, Any]]:
+    """Yield the key-value pairs of a record, including ``error`` if it has an exception."""
     yield from getattr(record, "values", {}).items()
     if record.exc_info and record.exc_info[1] is not None:
         yield "error", f"{type(record.exc_info[1]).__name__}: {record.exc_info[1]}"
 
 
 class StandardFormat(logging.Formatter):
-    """``2026-01-31T12:00:00.000Z [INFO] core: unsealed: shares=1``. Line breaks in values are escaped."""
+    """Formats records like ``2026-01-31T12:00:00.000Z [INFO] core: unsealed: shares=1``, escaping line breaks."""
 
     def format(self, record: logging.LogRecord) -> str:
         level = f"[{_level(record).upper()}]"
@@ -67,6 +69,9 @@ class StandardFormat(logging.Formatter):
 
 
 def _quoted(value: Any) -> str:
+    """Format a value for a ``key=value`` pair, quoting it if it is empty or contains whitespace or special
+    characters.
+    """
     text = value if isinstance(value, str) else _json(value)
     return text if re.fullmatch(r"[^\s\"=\ud800-\udfff]+", text) else _json(text)
 
@@ -106,7 +111,7 @@ class RotatingFile(logging.FileHandler):
 
     def __init__(self, path: Path, *, max_bytes: int = 0, max_seconds: float = 0, keep: int = 0) -> None:
         self.max_bytes, self.max_seconds, self.keep = max_bytes, max_seconds, keep
-        self._problem = ""  # why the last rotation failed
+        self._problem = ""  # the reason why the last rotation failed
         super().__init__(path, "a", encoding="utf-8", errors="backslashreplace", delay=False)
 
     def _open(self) -> Any:
@@ -118,14 +123,15 @@ class RotatingFile(logging.FileHandler):
         try:
             if self.is_full(record):
                 self.set_aside()
-        except Exception as error:  # for example, the folder is not writable: continue with the same file
+        except Exception as error:  # for example, the directory is not writable; keep using the same file
             problem = getattr(error, "strerror", None) or str(error)
             if problem != self._problem:
-                self._problem = problem  # before the warning, which comes here too
+                self._problem = problem  # set before logging the warning, which re-enters this method
                 _log.warning("the log file %s grows, because it cannot be rotated: %s", self.baseFilename, problem)
         super().emit(record)
 
     def is_full(self, record: logging.LogRecord) -> bool:
+        """Return whether the file must be rotated, because of its age or size, before ``record`` is written."""
         if not os.path.isfile(self.baseFilename):  # a pipe, such as /dev/stdout
             return False
         if self.max_seconds and time.time() - self.opened >= self.max_seconds:
@@ -134,13 +140,14 @@ class RotatingFile(logging.FileHandler):
         return bool(self.max_bytes and size and size + len(self.format(record)) >= self.max_bytes)
 
     def set_aside(self) -> None:
+        """Rename the file with a timestamp suffix, open a new one, and delete the rotated files beyond ``keep``."""
         path = Path(self.baseFilename).resolve()  # do not rename a symbolic link
-        aside = path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}")
-        path.rename(aside)
+        rotated = path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}")
+        path.rename(rotated)
         try:
             self._open_again()
         except OSError:
-            aside.rename(path)  # otherwise it would never be tried again
+            rotated.rename(path)  # otherwise rotation would never be retried
             raise
         self._problem = ""
         if self.keep:
@@ -153,21 +160,21 @@ class RotatingFile(logging.FileHandler):
             old.close()
 
     def reopen(self) -> None:
-        """Open the file with the configured name again, after another program has moved the old one."""
+        """Reopen the file under its configured name, after a tool such as logrotate has moved it."""
         assert self.lock is not None
         with self.lock:
             self._open_again()
 
 
 def archives(path: Path) -> list[Path]:
-    """The rotated files of ``path``, oldest first."""
-    form = re.compile(rf"{re.escape(path.stem)}-(\d+){re.escape(path.suffix)}")
-    found = [(int(match[1]), each) for each in path.parent.iterdir() if (match := form.fullmatch(each.name))]
-    return [each for _, each in sorted(found)]
+    """Return the rotated files of ``path``, oldest first."""
+    pattern = re.compile(rf"{re.escape(path.stem)}-(\d+){re.escape(path.suffix)}")
+    rotated = [(int(match[1]), file) for file in path.parent.iterdir() if (match := pattern.fullmatch(file.name))]
+    return [file for _, file in sorted(rotated)]
 
 
 def log_path(file: str) -> Path:
-    """The log file for the setting ``file``, which can also be a directory (existing, or ending in ``/``)."""
+    """Return the log file for the setting ``file``, which can also be a directory (existing, or ending in ``/``)."""
     path = Path(file)
     return path / "caveau.log" if file.endswith("/") or os.path.isdir(path) else path
 
@@ -181,7 +188,10 @@ def configure(
     rotate_seconds: float = 0,
     rotate_max_files: int = 0,
 ) -> None:
-    """Configure logging for the process. ``file``: see ``log_path``. Raises OSError."""
+    """Configure logging for the process: to standard error, and to ``file`` if it is set (see ``log_path``).
+
+    Raises OSError if the file cannot be opened.
+    """
     handlers: list[logging.Handler] = [logging.StreamHandler(sys.stderr)]
     if file:
         path = log_path(file)
@@ -203,16 +213,17 @@ def configure(
 
 
 def set_level(level: str) -> None:
-    """Change the server's log level. Libraries only log warnings in any case."""
+    """Change the server's log level. Third-party libraries stay at the warning level."""
     log_levels.set_server(LEVELS[level])
 
 
 def level() -> str:
+    """Return the name of the server's log level."""
     return SHOWN.get(log_levels.of_server(), "info")
 
 
 def reopen() -> None:
-    """Reopen log files, after another program has moved them and sent SIGHUP."""
+    """Reopen the log files, after a tool such as logrotate has moved them and sent SIGHUP."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler, RotatingFile):
             handler.reopen()

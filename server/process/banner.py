@@ -1,4 +1,4 @@
-"""The first output of a server: its addresses and its settings."""
+"""The startup banner, which shows a server's addresses and settings."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def banner(config: ServerConfig, listeners: Sequence[Listener], cluster_addr: str) -> str:
-    """``cluster_addr`` is the address for other nodes; empty if there is none."""
+    """Format the startup banner. ``cluster_addr`` is the address for other nodes, or empty if there is none."""
     rows = {
         "Api Address": config.api_addr,
         "Log Level": logs.level(),
@@ -35,12 +35,12 @@ def banner(config: ServerConfig, listeners: Sequence[Listener], cluster_addr: st
 
 def _row(listener: Listener) -> str:
     config = listener.config
-    shown = {"addr": listener.address}
+    settings = {"addr": listener.address}
     if config.type == "tcp":
-        shown["cluster address"] = cluster_address(replace(config, address=listener.address))
-        shown["tls"] = "disabled" if config.tls_disable else "enabled"
-    shown |= {
+        settings["cluster address"] = cluster_address(replace(config, address=listener.address))
+        settings["tls"] = "disabled" if config.tls_disable else "enabled"
+    settings |= {
         "max_request_duration": f"{config.max_request_duration:g}s",
         "max_request_size": str(config.max_request_size),
     }
-    return f"{config.type} (" + ", ".join(f'{name}: "{shown[name]}"' for name in sorted(shown)) + ")"
+    return f"{config.type} (" + ", ".join(f'{name}: "{settings[name]}"' for name in sorted(settings)) + ")"

@@ -38,9 +38,12 @@ unsealed."""
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DevOptions:
-    """``persist`` is the directory for data and keys. ``store_token`` is called with the root token. ``control``: see
-    ``DevControl``. ``seed`` has the secrets of a new server, by their paths, or is a folder with files that describe
-    it. ``kv_version`` is that of ``secret/``. ``plugins``: whether to register all programs in the plugin directory."""
+    """The options of a dev server.
+
+    ``persist`` is the directory for data and keys. ``store_token`` is called with the root token. ``control`` enables
+    ``DevControl``. ``seed`` maps paths to the initial secrets, or is a directory of declarative configuration.
+    ``kv_version`` applies to the ``secret/`` mount. ``plugins`` registers every binary in the plugin directory.
+    """
 
     root_token_id: str = ""
     store_token: Callable[[str], None] | None = None
@@ -59,11 +62,14 @@ class DevKeys:
     unseal_key: str = field(repr=False)
     root_token: str = field(repr=False)
     older_unseal_keys: tuple[str, ...] = field(default=(), repr=False)
-    """Those from before ``operator rekey``: a restored snapshot can need them."""
+    """The keys from before ``operator rekey``, which a restored snapshot may need."""
 
 
 def dev_config(config: ServerConfig, address: str, *, persist: Path | None, tls: Path | None) -> ServerConfig:
-    """Add a listener at ``address``, and a store if there is none. ``tls``: the folder with its certificate."""
+    """Return ``config`` adapted for dev mode, with a listener at ``address`` and a default storage backend.
+
+    ``tls`` is the directory with the listener's certificate, or None to disable TLS.
+    """
     listener = ListenerConfig(
         address=address,
         origin="-dev-listen-address",
@@ -91,12 +97,14 @@ def dev_config(config: ServerConfig, address: str, *, persist: Path | None, tls:
 
 
 async def open_dev(core: Core, options: DevOptions) -> DevKeys | None:
-    """Initialize ``core``, or unseal it if the directory was used before. Returns None if it remains sealed. Raises
-    ConfigError if that does not fit."""
+    """Initialize a dev server, or unseal it if its directory was used before, and return its keys.
+
+    Returns None if it remains sealed. Raises ConfigError if the options conflict with the existing data.
+    """
     if not options.initialize:
         return None
-    if folder := options.persist:
-        core.seal.root_key.on_unseal_key = lambda key: asyncio.to_thread(_keep_unseal_key, folder, key)
+    if directory := options.persist:
+        core.seal.root_key.on_unseal_key = lambda key: asyncio.to_thread(_keep_unseal_key, directory, key)
     keys = await _open(core, options)
     if keys is not None and options.plugins:
         await register_plugins(core, keys.root_token)
@@ -104,42 +112,45 @@ async def open_dev(core: Core, options: DevOptions) -> DevKeys | None:
 
 
 async def _open(core: Core, options: DevOptions) -> DevKeys | None:
-    folder = options.persist
-    known = await asyncio.to_thread(read_keys, folder) if folder else None
-    if folder is None or known is None:
-        if folder:
+    """Initialize and seed a new dev server, or unseal a persisted one with its saved keys. Returns None if none
+    works.
+    """
+    directory = options.persist
+    saved_keys = await asyncio.to_thread(read_keys, directory) if directory else None
+    if directory is None or saved_keys is None:
+        if directory:
             if await core.seal.barrier.initialized():
                 raise ConfigError(
-                    f"{folder}: has data but no {_KEYS_FILE}; use another directory, or -dev-skip-init to unseal it"
+                    f"{directory}: has data but no {_KEYS_FILE}; use another directory, or -dev-skip-init to unseal it"
                 )
-            await asyncio.to_thread(_write_private, folder / _BEGUN_FILE, {})
+            await asyncio.to_thread(_write_private, directory / _BEGUN_FILE, {})
         keys = await _initialize(core, options)
         await _store(core, keys.root_token, options)
-        if folder:
-            await asyncio.to_thread(_keep, keys, folder)
+        if directory:
+            await asyncio.to_thread(_keep, keys, directory)
         return keys
-    if options.root_token_id not in ("", known.root_token):
-        raise ConfigError(f"{folder}: was created with another root token; omit -dev-root-token-id")
+    if options.root_token_id not in ("", saved_keys.root_token):
+        raise ConfigError(f"{directory}: was created with another root token; omit -dev-root-token-id")
     if options.seed:
-        _log.warning("-dev-seed is ignored: %s already has data", folder)
-    for key in (known.unseal_key, *known.older_unseal_keys):
+        _log.warning("-dev-seed is ignored: %s already has data", directory)
+    for key in (saved_keys.unseal_key, *saved_keys.older_unseal_keys):
         with contextlib.suppress(WrongShares):
             await core.seal.open_with(decode_share(key))
-            await asyncio.to_thread(_keep_unseal_key, folder, decode_share(key))
-            return replace(known, unseal_key=key)
-    _log.warning("%s has no key for this data: unseal it with 'caveau operator unseal'", folder / _KEYS_FILE)
+            await asyncio.to_thread(_keep_unseal_key, directory, decode_share(key))
+            return replace(saved_keys, unseal_key=key)
+    _log.warning("%s has no key for this data: unseal it with 'caveau operator unseal'", directory / _KEYS_FILE)
     return None
 
 
 async def _initialize(core: Core, options: DevOptions) -> DevKeys:
     """Initialize with one key share, unseal, and mount the KV engine at ``secret/``."""
     root_token = options.root_token_id
-    made = await initialize(core.seal, secret_shares=1, secret_threshold=1, stay_open=True)
-    keys = DevKeys(made["keys_base64"][0], root_token or made["root_token"])
+    init_result = await initialize(core.seal, secret_shares=1, secret_threshold=1, stay_open=True)
+    keys = DevKeys(init_result["keys_base64"][0], root_token or init_result["root_token"])
     tenant = core.unsealed()
     if root_token:
         await tenant.create_root_token(root_token)
-        await core.revoke_root_token(made["root_token"])
+        await core.revoke_root_token(init_result["root_token"])
     version = {"version": options.kv_version}
     entry = MountEntry.new("secret/", "kv", options=version, description="key/value secret storage")
     await tenant.store.run(lambda txn: tenant.mounts.enable(txn, entry))
@@ -147,6 +158,7 @@ async def _initialize(core: Core, options: DevOptions) -> DevKeys:
 
 
 async def _store(core: Core, token: str, options: DevOptions) -> None:
+    """Write the ``-dev-seed`` secrets, or apply its declarative configuration. Raises ConfigError on failure."""
     api = OwnApi(core.handle, token)
     if isinstance(options.seed, Path):
         from ..apply.applying import apply
@@ -158,50 +170,53 @@ async def _store(core: Core, token: str, options: DevOptions) -> None:
         return
     for path, data in options.seed.items():
         mount, _, name = path.strip("/").partition("/")
-        where, body = f"{mount}/data/{name}", {"data": data}
+        api_path, body = f"{mount}/data/{name}", {"data": data}
         if options.kv_version == "1":
-            where, body = f"{mount}/{name}", dict(data)
+            api_path, body = f"{mount}/{name}", dict(data)
         try:
-            await api.write(where, body)
+            await api.write(api_path, body)
         except Refused as error:
             hint = "" if mount == "secret" else " (a new server has only the mount secret/)"
             raise ConfigError(f"-dev-seed: {path} cannot be stored: {error}{hint}") from None
 
 
-def _keep(keys: DevKeys, folder: Path) -> None:
-    _write_private(folder / _KEYS_FILE, asdict(keys))
-    (folder / _BEGUN_FILE).unlink(missing_ok=True)
+def _keep(keys: DevKeys, directory: Path) -> None:
+    """Save the keys, and remove the marker of an unfinished initialization."""
+    _write_private(directory / _KEYS_FILE, asdict(keys))
+    (directory / _BEGUN_FILE).unlink(missing_ok=True)
 
 
-def _keep_unseal_key(folder: Path, key: bytes) -> None:
-    """Add the key to those that are stored, so that the next start finds it."""
-    text, known = b64encode(key).decode(), read_keys(folder)
-    if known is not None and text != known.unseal_key:
-        older = [each for each in (known.unseal_key, *known.older_unseal_keys) if each != text]
-        _keep(replace(known, unseal_key=text, older_unseal_keys=tuple(older)), folder)
+def _keep_unseal_key(directory: Path, key: bytes) -> None:
+    """Save ``key`` as the current unseal key for the next start, keeping the earlier ones."""
+    text, saved_keys = b64encode(key).decode(), read_keys(directory)
+    if saved_keys is not None and text != saved_keys.unseal_key:
+        older = [old_key for old_key in (saved_keys.unseal_key, *saved_keys.older_unseal_keys) if old_key != text]
+        _keep(replace(saved_keys, unseal_key=text, older_unseal_keys=tuple(older)), directory)
 
 
-def clear_unfinished(folder: Path) -> None:
-    """Remove what is left of a first start that has not stored its keys. Call this before the store is opened."""
+def clear_unfinished(directory: Path) -> None:
+    """Remove the leftovers of a first start that did not save its keys. Call this before storage is opened."""
     unfinished = [f"{_BEGUN_FILE}.*.new", f"{_KEYS_FILE}.*.new"]
-    begun = folder / _BEGUN_FILE
-    if begun.exists() and not (folder / _KEYS_FILE).exists():
+    marker = directory / _BEGUN_FILE
+    if marker.exists() and not (directory / _KEYS_FILE).exists():
         unfinished.append(f"{_STORE_FILE}*")
     for pattern in unfinished:
-        for file in folder.glob(pattern):
+        for file in directory.glob(pattern):
             file.unlink()
-    begun.unlink(missing_ok=True)
+    marker.unlink(missing_ok=True)
 
 
-def read_keys(folder: Path) -> DevKeys | None:
-    """Read the stored keys in ``folder``. Raises ConfigError if others can read the file."""
-    path = folder / _KEYS_FILE
+def read_keys(directory: Path) -> DevKeys | None:
+    """Read the saved keys, or return None if there are none. Raises ConfigError if the file is damaged or not
+    private.
+    """
+    path = directory / _KEYS_FILE
     try:
         if path.stat().st_mode & 0o077:
             raise ConfigError(f"{path}: others can read it; run: chmod 600 {path}")
-        found = orjson.loads(path.read_bytes())
+        stored = orjson.loads(path.read_bytes())
         return DevKeys(
-            str(found["unseal_key"]), str(found["root_token"]), tuple(map(str, found.get("older_unseal_keys", ())))
+            str(stored["unseal_key"]), str(stored["root_token"]), tuple(map(str, stored.get("older_unseal_keys", ())))
         )
     except FileNotFoundError:
         return None
@@ -223,14 +238,14 @@ def write_cluster_json(path: Path, url: str, ca_file: Path | None, keys: DevKeys
 
 
 def remove_cluster_json(path: Path, url: str = "") -> None:
-    """Remove the file of a server that has ended; with ``url``, only if it is that of the server there."""
+    """Remove the ``-dev-cluster-json`` file of a stopped server. With ``url``, do so only if it names that address."""
     with contextlib.suppress(OSError):
-        if path.is_file() and url.encode() in path.read_bytes():  # a pipe would wait
+        if path.is_file() and url.encode() in path.read_bytes():  # reading a pipe would block
             path.unlink()
 
 
 def dev_banner(url: str, options: DevOptions, keys: DevKeys | None, *, in_memory: bool) -> str:
-    """What a user needs to know to start. It shows the keys, which is intended in dev mode."""
+    """Format the dev mode startup message. It shows the unseal key and the root token, which is intended."""
     place = "in memory only" if in_memory else "on disk"
     lines = [
         "WARNING! This is a dev server. It unseals itself with a single key, and keeps",
@@ -248,7 +263,7 @@ def dev_banner(url: str, options: DevOptions, keys: DevKeys | None, *, in_memory
 
 
 async def register_plugins(core: Core, token: str) -> None:
-    """Register what is in the plugin directory. What does not work is logged."""
+    """Register every binary in the plugin directory. Failures are only logged."""
     api = OwnApi(core.handle, token)
     for name, sha256 in await asyncio.to_thread(lambda: list(_programs(Path(core.config.plugin_directory)))):
         try:
@@ -259,8 +274,9 @@ async def register_plugins(core: Core, token: str) -> None:
             _log.info("%s is registered as a plugin", name)
 
 
-def _programs(folder: Path) -> Iterator[tuple[str, str]]:
-    for file in sorted(folder.iterdir()):
+def _programs(directory: Path) -> Iterator[tuple[str, str]]:
+    """Yield the name and SHA-256 digest of each executable file in a directory, except for hidden files."""
+    for file in sorted(directory.iterdir()):
         if file.is_file() and os.access(file, os.X_OK) and not file.name.startswith("."):
             with file.open("rb") as content:
                 yield file.name, hashlib.file_digest(content, "sha256").hexdigest()

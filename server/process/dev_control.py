@@ -1,14 +1,14 @@
-"""``server -dev -dev-control``: what test suites ask of a server, below ``/v1/sys/dev/``, with the root token.
+"""``server -dev -dev-control``: control endpoints for test suites, under ``/v1/sys/dev/``. They need the root token.
 
-- ``POST mark`` (or ``PUT``, as most clients write): remember the data as it is now.
-- ``POST reset``: return to that, unsealed. Nothing of a test is left for the next one. Other requests wait.
-- ``POST fail`` with ``status`` or ``delay`` (seconds), and ``path``, where ``*`` stands for any text: answer such
-  requests with this status, or later. With ``times``, only the first ones. Without either, answer as usual. All objects
-  of a list apply, and the last status. ``null`` in a list keeps what is at this place.
-- ``POST advance`` with ``seconds``: move the server's clock, and expire what is then due.
-- ``GET requests``: the method and path of each request since the last reset.
+- ``POST mark`` (or ``PUT``, which most clients use): save the current data as a checkpoint.
+- ``POST reset``: restore the checkpoint and unseal, so that no test affects the next. Other requests wait.
+- ``POST fail`` with ``status`` or ``delay`` (seconds), and a ``path`` in which ``*`` matches any text: fail or
+  delay matching requests, or only the first ``times`` of them. Without either, they are handled normally. In a
+  list, all objects apply and the last status wins; ``null`` keeps the fault at that position.
+- ``POST advance`` with ``seconds``: advance the server's clock, and expire whatever is then due.
+    - ``GET requests``: return the method and path of each request since the last reset.
 
-The server ends when its standard input is closed, which happens when the test suite ends in any way.
+The server exits when its standard input is closed, which happens however the test suite terminates.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ from .surroundings import say
 
 _PREFIX = "/v1/sys/dev/"
 _LONGEST_DELAY = 60.0
-_FURTHEST = 100 * 365 * 86400.0  # seconds
+_FURTHEST = 100 * 365 * 86400.0
 _KEPT_REQUESTS = 10_000
-_FINISH_SECONDS = 0.25  # for requests in progress before a reset; a client that waits for events has one all the time
+_FINISH_SECONDS = 0.25  # a reset waits this long for in-flight requests; an event subscription never finishes
 
 
 class _Parent(asyncio.Protocol):
-    """A protocol for standard input, which is closed when the parent process ends."""
+    """A protocol for standard input that sets an event when the parent process exits and closes the pipe."""
 
     def __init__(self, ended: asyncio.Event) -> None:
         self._ended = ended
@@ -66,7 +66,7 @@ async def end_with_parent(ended: asyncio.Event) -> asyncio.ReadTransport | None:
 
 
 class MovableClock:
-    """The machine's clock, and ``ahead`` seconds more."""
+    """A clock that runs ``ahead`` seconds ahead of the system clock."""
 
     def __init__(self) -> None:
         self.ahead = 0.0
@@ -76,7 +76,11 @@ class MovableClock:
 
 
 class DevControl:
-    """``store``: the data of ``core``, which has a ``MovableClock``. Answers nothing until ``ready`` was called."""
+    """Serves the ``sys/dev/`` endpoints, and injects faults into other requests.
+
+    ``store`` is the storage of ``core``, which must have a ``MovableClock``. The endpoints return 403 until ``ready``
+    is called.
+    """
 
     def __init__(self, core: Core, store: InmemStore) -> None:
         assert isinstance(core.clock, MovableClock)
@@ -91,28 +95,32 @@ class DevControl:
         self._idle = asyncio.Event()
 
     def ready(self, keys: DevKeys) -> None:
+        """Enable the endpoints with the server's keys, and save the initial checkpoint."""
         self._keys = keys
         self._mark()
 
     def _mark(self) -> None:
+        """Save the current data and clock offset as the checkpoint that a reset restores."""
         self._marked, self._marked_ahead = self._store.copy(), self._clock.ahead
 
     def wrap(self, inner: Handler) -> Handler:
-        """Answer these requests, and let the others fail as they are to."""
+        """Wrap a handler so that it serves the control endpoints, and records and injects faults into other
+        requests.
+        """
 
         async def handle(request: HttpRequest) -> Answer:
             path = request.raw_path.partition("?")[0]
             if path.startswith(_PREFIX):
                 return await self._answer(request, path.removeprefix(_PREFIX))
             self._requests.append(f"{request.method} {request.raw_path.removeprefix('/v1/')}")
-            asked = unquote(path.removeprefix("/v1/")) if self._faults else ""
-            if faults := [each for each in self._faults if each.left and matches(asked, [each.path])]:
-                for each in faults:
-                    each.left -= 1
-                await asyncio.sleep(sum(each.delay for each in faults))
-                if statuses := [each.status for each in faults if each.status]:
+            api_path = unquote(path.removeprefix("/v1/")) if self._faults else ""
+            if faults := [fault for fault in self._faults if fault.left and matches(api_path, [fault.path])]:
+                for fault in faults:
+                    fault.left -= 1
+                await asyncio.sleep(sum(fault.delay for fault in faults))
+                if statuses := [fault.status for fault in faults if fault.status]:
                     return Answer(statuses[-1], orjson.dumps({"errors": ["this failure was asked for by a test"]}))
-            async with self._resetting:  # instead of finding the server sealed
+            async with self._resetting:  # wait for a reset instead of finding the server sealed
                 self._in_progress += 1
             try:
                 return await inner(request)
@@ -123,7 +131,8 @@ class DevControl:
 
         return handle
 
-    async def _answer(self, request: HttpRequest, what: str) -> Answer:
+    async def _answer(self, request: HttpRequest, action: str) -> Answer:
+        """Handle a request to the control endpoint ``action``, which requires the root token."""
         token = request.headers.get("X-Vault-Token", "")
         if self._keys is None or not hmac.compare_digest(token.encode(), self._keys.root_token.encode()):
             return Answer(403, orjson.dumps({"errors": ["permission denied"]}))
@@ -131,7 +140,7 @@ class DevControl:
         if body is None:
             body = await request.content.read()
         try:
-            match request.method, what:
+            match request.method, action:
                 case "POST" | "PUT", "mark":
                     self._mark()
                 case "POST" | "PUT", "reset":
@@ -149,14 +158,16 @@ class DevControl:
             return Answer(400, orjson.dumps({"errors": [str(error)]}))
         return Answer(204)
 
-    def _fail(self, asked: Any) -> None:
+    def _fail(self, body: Any) -> None:
+        """Replace the injected faults with those in the body of a ``fail`` request."""
         faults: list[_Fault] = []
-        for place, each in enumerate(asked if isinstance(asked, list) else [asked]):
-            faults += self._faults[place : place + 1] if each is None else [_Fault.of(each)]
+        for index, spec in enumerate(body if isinstance(body, list) else [body]):
+            faults += self._faults[index : index + 1] if spec is None else [_Fault.of(spec)]
         self._faults = faults
 
-    async def _advance(self, asked: Any) -> None:
-        seconds = asked.get("seconds") if isinstance(asked, dict) else None
+    async def _advance(self, body: Any) -> None:
+        """Advance the clock by the ``seconds`` in ``body``, and expire everything that is then due."""
+        seconds = body.get("seconds") if isinstance(body, dict) else None
         if not isinstance(seconds, int | float) or not 0 <= seconds <= _FURTHEST - self._clock.ahead:
             raise InvalidRequest("seconds is a number, not below 0, and in total at most 100 years")
         self._clock.ahead += seconds
@@ -164,6 +175,7 @@ class DevControl:
             pass
 
     async def _reset(self) -> None:
+        """Clear the faults and the request log, restore the checkpoint, and leave the server unsealed."""
         core = self._core
         self._idle.clear()
         if self._in_progress:
@@ -172,8 +184,8 @@ class DevControl:
         self._requests.clear()
         async with core.seal.lock:
             if not core.seal.sealed:
-                for begun in (core.rekey, core.rekey_recovery, core.generate_root):
-                    begun.cancel()
+                for operation in (core.rekey, core.rekey_recovery, core.generate_root):
+                    operation.cancel()
                 await core.suspend()
                 self._store.replace(self._marked)
                 self._clock.ahead = self._marked_ahead
@@ -188,20 +200,22 @@ class DevControl:
 
 @dataclass(slots=True)
 class _Fault:
+    """An injected failure or delay for the requests that match ``path``."""
+
     path: str
     status: int
     delay: float  # seconds
-    left: int  # requests; below 0 without a limit
+    left: int  # number of requests still to affect; negative for no limit
 
     @classmethod
-    def of(cls, asked: Any) -> _Fault:
-        """Raises InvalidRequest."""
+    def of(cls, spec: Any) -> _Fault:
+        """Parse a fault from a JSON object. Raises InvalidRequest if it is invalid."""
         try:
-            path, status, delay = str(asked.get("path", "*")), int(asked.get("status", 0)), float(asked.get("delay", 0))
-            times = int(asked.get("times", -1))
+            path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), float(spec.get("delay", 0))
+            times = int(spec.get("times", -1))
         except (AttributeError, TypeError, ValueError):
             raise InvalidRequest("path is a text, status, delay and times are numbers") from None
-        if unknown := asked.keys() - {"path", "status", "delay", "times"}:
+        if unknown := spec.keys() - {"path", "status", "delay", "times"}:
             raise InvalidRequest(f"there is no {min(unknown)}, only path, status, delay and times")
         if status and not 400 <= status <= 599:
             raise InvalidRequest("status is between 400 and 599")

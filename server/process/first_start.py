@@ -1,7 +1,7 @@
-"""Initializes a new server, and executes the requests in its configuration. Nobody has to store any keys.
+"""Self-initialization: initializes a new server and runs the requests in its configuration. No keys need to be kept.
 
-The progress is recorded in the store, together with the changes of each request. If a start is interrupted or a request
-fails, the next start continues there, after the configuration has been corrected.
+Progress is stored in the same transaction as the changes of each request. If a start is interrupted or a request fails,
+the next start resumes from there, once the configuration has been corrected.
 """
 
 from __future__ import annotations
@@ -27,21 +27,24 @@ from ..seal.init import initialize
 
 _log = logging.getLogger("caveau.server.first_start")
 _KEY = "core/first-start"
-_PATIENCE = 10.0  # seconds to wait until a single node becomes the active one
+_PATIENCE = 10.0  # for a single node to become active
 
 
 async def first_start(core: Core) -> None:
-    """Initialize the server if necessary, or raise CaveauError. Then execute the remaining requests."""
-    requests, again, storage = core.config.first_requests, core.config.asked_again, core.config.storage
+    """Initialize the server if necessary, then run the configured requests that have not completed yet.
+
+    Raises CaveauError if initialization fails. A failed request is only logged.
+    """
+    requests, to_repeat, storage = core.config.first_requests, core.config.asked_again, core.config.storage
     if core.seal.by_shares or (storage is not None and storage.options.get("retry_join")):
-        return  # in a cluster, only the node that joins no other does this
+        return  # in a cluster, only the node without retry_join initializes
     if requests and not await core.seal.initialized():
         try:
             await initialize(core.seal, entries={_KEY: b"{}"}, with_token=False)
         except StoreError as error:
             raise StoreError(f"the server cannot be initialized: {error}") from error
         _log.info("initialized automatically, as configured")
-    if core.seal.sealed or (not again and await core.physical.get(_KEY) is None):
+    if core.seal.sealed or (not to_repeat and await core.physical.get(_KEY) is None):
         return
     if not requests:
         _log.warning(
@@ -52,18 +55,18 @@ async def first_start(core: Core) -> None:
         _log.error("the automatic initialization is not complete: restart this node when it can be the active one")
     else:
         raw = await core.unsealed().store.get(_KEY)
-        noted = {"done": [each.path for each in requests]} if raw is None else orjson.loads(raw)
-        noted["done"] = [path for path in noted.get("done", ()) if path not in again]
+        progress = {"done": [request.path for request in requests]} if raw is None else orjson.loads(raw)
+        progress["done"] = [path for path in progress.get("done", ()) if path not in to_repeat]
         try:
-            await _Requests(core, requests, noted).send()
+            await _Requests(core, requests, progress).send()
         except CaveauError as error:
             _log.error("%s. Correct the configuration, and start the server again to continue there", error)
-        if again:  # whoever has forgotten a password has probably tried several
+        if to_repeat:  # a user who forgot a password has probably been locked out
             await core.lockout.end_all()
 
 
 async def _is_active(core: Core) -> bool:
-    """Whether this node is the active one. Waits for the election in a cluster."""
+    """Wait for the election, and return whether this node became active before the timeout."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_PATIENCE):
             while core.namespaces is None or not core.namespaces.active:
@@ -75,21 +78,26 @@ async def _is_active(core: Core) -> bool:
 
 
 class _Requests:
-    """``noted`` is the recorded progress: ``root_token`` is the token for the requests, ``done`` has the names of
-    completed requests, and ``answers`` has the answers to which other requests refer."""
+    """Runs the requests of the ``initialize`` blocks.
 
-    def __init__(self, core: Core, requests: tuple[FirstRequest, ...], noted: dict[str, Any]) -> None:
+    ``progress`` is the stored state: ``root_token`` is the token for the requests, ``done`` lists the completed
+    requests, and ``answers`` holds the responses that other requests refer to.
+    """
+
+    def __init__(self, core: Core, requests: tuple[FirstRequest, ...], progress: dict[str, Any]) -> None:
         self._core, self._requests = core, requests
-        self._noted = {"root_token": "", "done": [], "answers": {}, **noted}
+        self._noted = {"root_token": "", "done": [], "answers": {}, **progress}
         self._asked: dict[str, dict[str, Any]] = {}
         self._referred = {
-            f"{each.get('initialize_name')}/{each.get(each['eval_source'] + '_name')}"
+            f"{reference.get('initialize_name')}/{reference.get(reference['eval_source'] + '_name')}"
             for request in requests
-            for each in references(request.fields)
+            for reference in references(request.fields)
         }
 
     async def send(self) -> None:
-        """Raises CaveauError with the name of the request that failed."""
+        """Run the remaining requests with a temporary root token, then revoke it. Raises CaveauError naming a failed
+        request.
+        """
         store = self._core.unsealed().store
         if not self._noted["root_token"]:
             await store.run(self._begin)
@@ -101,7 +109,8 @@ class _Requests:
                 elif name in self._referred:
                     self._asked[name] = await self._value(request.fields)
             except CaveauError as error:
-                # People may remove the requests from the configuration, and then no later start revokes it
+                # Revoke the token now: if the operator removes the requests from the configuration, no later start
+                # will.
                 with contextlib.suppress(CaveauError):
                     await store.run(self._interrupt)
                 raise InvalidRequest(f'initialize "{request.block}", request "{request.name}": {error}') from None
@@ -109,15 +118,18 @@ class _Requests:
         _log.info("the requests of the initialize blocks are complete")
 
     async def _begin(self, txn: View) -> None:
+        """Create the temporary root token, and store it with the progress."""
         token = await self._core.unsealed().add_root_token(txn)
         self._noted = {**self._noted, "root_token": token}
         txn.put(_KEY, orjson.dumps(self._noted))
 
     async def _interrupt(self, txn: View) -> None:
+        """Revoke the temporary root token after a failure, keeping the progress for the next start."""
         await self._revoke(txn)
         txn.put(_KEY, orjson.dumps({**self._noted, "root_token": ""}))
 
     async def _complete(self, txn: View) -> None:
+        """Revoke the temporary root token, and delete the progress record."""
         await self._revoke(txn)
         txn.delete(_KEY)
 
@@ -126,46 +138,55 @@ class _Requests:
         await tokens.trees.revoke(txn, tokens.hash(self._noted["root_token"]))
 
     async def _ask(self, name: str, fields: Mapping[str, Any]) -> None:
-        asked = self._asked[name] = await self._value(fields)
-        noted = self._noted_with(name)
-        if APPLY in asked:
+        """Run one configured request, unless its ``when`` is false, and store the progress."""
+        resolved = self._asked[name] = await self._value(fields)
+        progress = self._noted_with(name)
+        if APPLY in resolved:
             from ..apply.applying import apply
             from ..apply.own_api import OwnApi
 
-            await apply(OwnApi(self._core.handle, self._noted["root_token"]), Path(asked[APPLY]))
-        elif asked.get("when", True) not in (False, "false"):
+            await apply(OwnApi(self._core.handle, self._noted["root_token"]), Path(resolved[APPLY]))
+        elif resolved.get("when", True) not in (False, "false"):
             incoming = replace(
-                self._incoming(asked), also_store=lambda txn, answer: txn.put(_KEY, self._noted_with(name, answer))
+                self._incoming(resolved),
+                also_store=lambda txn, response: txn.put(_KEY, self._noted_with(name, response)),
             )
             try:
-                noted = self._noted_with(name, await self._core.handle(incoming))
+                progress = self._noted_with(name, await self._core.handle(incoming))
             except CaveauError as error:
-                if asked.get("allow_failure") not in (True, "true"):
+                if resolved.get("allow_failure") not in (True, "true"):
                     raise
                 _log.warning("%s failed, which is allowed: %s", name, error)
-        await self._core.unsealed().store.change({_KEY: noted})
-        self._noted = orjson.loads(noted)
+        await self._core.unsealed().store.change({_KEY: progress})
+        self._noted = orjson.loads(progress)
 
-    def _noted_with(self, name: str, answer: Response | None = None) -> bytes:
-        """The progress after the request ``name``, as JSON."""
+    def _noted_with(self, name: str, response: Response | None = None) -> bytes:
+        """Serialize the progress with the request ``name`` completed, including its response if another request refers
+        to it.
+        """
         answers = self._noted["answers"]
-        if answer is not None and name in self._referred:
-            answers = {**answers, name: envelope(answer, "")}
+        if response is not None and name in self._referred:
+            answers = {**answers, name: envelope(response, "")}
         return orjson.dumps({**self._noted, "done": [*self._noted["done"], name], "answers": answers})
 
-    def _incoming(self, asked: Mapping[str, Any]) -> Incoming:
-        operation = OPERATIONS.get(str(asked["operation"]))
+    def _incoming(self, resolved: Mapping[str, Any]) -> Incoming:
+        """Build a logical request from the resolved fields of a ``request`` block. Raises InvalidRequest if they are
+        invalid.
+        """
+        operation = OPERATIONS.get(str(resolved["operation"]))
         if operation is None:
             raise InvalidRequest(f"operation must be one of {', '.join(OPERATIONS)}")
-        data, given = asked.get("data") or {}, asked.get("headers") or {}
-        if not isinstance(data, dict) or not isinstance(given, dict):
+        data, raw_headers = resolved.get("data") or {}, resolved.get("headers") or {}
+        if not isinstance(data, dict) or not isinstance(raw_headers, dict):
             raise InvalidRequest("data and headers are maps: { name = value }")
-        headers = {key: str(value[0] if isinstance(value, list) and value else value) for key, value in given.items()}
+        headers = {
+            key: str(value[0] if isinstance(value, list) and value else value) for key, value in raw_headers.items()
+        }
         return Incoming(
             new_request_id(),
             operation,
-            str(asked["path"]).strip("/") + "/" * (operation in ("list", "scan")),
-            token=str(asked.get("token", self._noted["root_token"])),
+            str(resolved["path"]).strip("/") + "/" * (operation in ("list", "scan")),
+            token=str(resolved.get("token", self._noted["root_token"])),
             data=data,
             headers=headers,
             remote_address="127.0.0.1",
@@ -173,16 +194,19 @@ class _Requests:
         )
 
     async def _value(self, value: Any) -> Any:
-        """Replace all references in ``value`` by the values they refer to."""
+        """Return ``value`` with every ``eval_source`` reference replaced by the value that it refers to."""
         if isinstance(value, list):
-            return [await self._value(each) for each in value]
+            return [await self._value(item) for item in value]
         if not isinstance(value, dict):
             return value
         if "eval_source" not in value:
-            return {key: await self._value(each) for key, each in value.items()}
+            return {key: await self._value(item) for key, item in value.items()}
         return _typed(await self._found(value), str(value.get("eval_type", "any")))
 
     async def _found(self, value: Mapping[str, Any]) -> Any:
+        """Return the value of one reference: an environment variable, a file, or a field of an earlier request or
+        response.
+        """
         match value["eval_source"]:
             case "env":
                 name = str(value.get("env_var", ""))
@@ -198,27 +222,30 @@ class _Requests:
                     reason = getattr(error, "strerror", "it is not text")
                     raise InvalidRequest(f"{path} cannot be read: {reason}") from None
             case source:
-                known = self._asked if source == "request" else self._noted["answers"]
+                earlier = self._asked if source == "request" else self._noted["answers"]
                 name = f"{value.get('initialize_name')}/{value.get(f'{source}_name')}"
-                if name not in known:
+                if name not in earlier:
                     raise InvalidRequest(f"there is no {source} of {name} in this start")
-                found: Any = known[name]
+                selected: Any = earlier[name]
                 selector = value.get("field_selector", [])
-                for each in selector if isinstance(selector, list) else [selector]:
-                    if not isinstance(found, dict) or each not in found:
-                        raise InvalidRequest(f"the {source} of {name} has no {each}")
-                    found = found[each]
-                return found
+                for key in selector if isinstance(selector, list) else [selector]:
+                    if not isinstance(selected, dict) or key not in selected:
+                        raise InvalidRequest(f"the {source} of {name} has no {key}")
+                    selected = selected[key]
+                return selected
 
 
 def _looked_at(source: str, text: str) -> str:
-    """Log a warning if nobody could type ``text`` as a password."""
+    """Return ``text``, after logging a warning if it ends in a newline, which nobody could type as part of a
+    password.
+    """
     if text.endswith("\n") and text.count("\n") == 1:
         _log.warning("%s ends with a line break, which becomes part of the value. Remove it from a password", source)
     return text
 
 
 def _typed(value: Any, kind: str) -> Any:
+    """Convert a resolved value to the ``eval_type`` named by ``kind``. Raises InvalidRequest if that is impossible."""
     try:
         match kind:
             case "string":
@@ -230,7 +257,7 @@ def _typed(value: Any, kind: str) -> Any:
             case "bool":
                 return value if isinstance(value, bool) else {"true": True, "false": False}[str(value).lower()]
             case "[]string":
-                return [str(each) for each in value] if isinstance(value, list) else [str(value)]
+                return [str(item) for item in value] if isinstance(value, list) else [str(value)]
             case "map":
                 return dict(value)
     except (KeyError, TypeError, ValueError):

@@ -1,8 +1,8 @@
-"""``operator migrate``: copies all entries from one store to another. They stay encrypted.
+"""``operator migrate``: copies all entries from one storage backend to another. They stay encrypted.
 
-Both stores are locked during the migration, so that no server can use them. Until it is complete, each contains a note,
-and no server starts with it. (A server on the source would change data that is already copied.) The note in the
-destination is updated with every group of entries, and says where to continue.
+Both stores are locked during the migration, so that no server can use them. Until it completes, each contains a marker
+that prevents a server from starting on it, since a server on the source would change data that was already copied. The
+destination's marker is updated with every batch, and records where to resume.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from ..mounts.kinds import kind_of
 from .parts import make_store
 
 NOTE = "core/migration"
-"""The key of the note for an unfinished migration: JSON with ``id``, and in the destination also ``after``. While the
-data of an old server is taken over, there is also ``adoption``."""
+"""The key of the marker for an unfinished migration. It holds JSON with ``id``, plus ``after`` in the destination, and
+``adoption`` while the data of a Vault or OpenBao server is being imported."""
 _PAGE = 1000  # names per listing
 _GROUP = 200  # entries per read
 _GROUP_BYTES = 4 << 20
 _BLOCKS = ("storage_source", "storage_destination")
-_NAMED = 5  # missing keys that an error names
+_NAMED = 5  # listed in the error message
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Plan:
 
 
 def load(path: str, environ: Mapping[str, str]) -> Plan:
-    """Read the configuration of a migration from a file. Raises ConfigError."""
+    """Read the configuration of a migration from a file. Raises ConfigError if it is unreadable or invalid."""
     try:
         root = parse(decoded(Path(path).read_bytes()))
         blocks = {name: list(root.blocks(name, 1)) for name in _BLOCKS}
@@ -58,8 +58,8 @@ def load(path: str, environ: Mapping[str, str]) -> Plan:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
     except ValueError as error:  # HclError or UnicodeDecodeError
         raise ConfigError(f"{path}: {error if isinstance(error, HclError) else 'is not UTF-8 text'}") from None
-    if wrong := [name for name in _BLOCKS if len(blocks[name]) != 1]:
-        raise ConfigError(*(f'{path}: requires one {name} block: {name} "TYPE" {{ ... }}' for name in wrong))
+    if invalid_blocks := [name for name in _BLOCKS if len(blocks[name]) != 1]:
+        raise ConfigError(*(f'{path}: requires one {name} block: {name} "TYPE" {{ ... }}' for name in invalid_blocks))
     stores = {}
     for name, [((type_,), block, line)] in blocks.items():
         options = dict(OPTIONS.parse(block))
@@ -72,14 +72,14 @@ def load(path: str, environ: Mapping[str, str]) -> Plan:
 
 
 async def check(physical: Physical) -> None:
-    """Raises StoreError if this store is part of an unfinished migration."""
-    note = await _note(physical)
-    if note is not None and note.get("adoption"):
+    """Raise StoreError if the store is part of an unfinished migration."""
+    marker = await _note(physical)
+    if marker is not None and marker.get("adoption"):
         raise StoreError(
             "the data of the old server was not taken over completely: run `caveau operator adopt` again, which starts "
             "from the beginning"
         )
-    if note is not None:
+    if marker is not None:
         raise StoreError(
             "a migration from or to this store was not finished: "
             "finish it with `caveau operator migrate`, or abandon it with -reset"
@@ -89,27 +89,33 @@ async def check(physical: Physical) -> None:
 async def run(
     plan: Plan, *, start: str | None = None, parallel: int = 10, told: Callable[[int, str], None] = lambda *_: None
 ) -> Counter[str]:
-    """Copy the entries. Returns how many the destination has of each kind, after comparing its keys with those of the
-    source. Keys before ``start`` are omitted. ``parallel`` is the number of concurrent reads. ``told`` is called after
-    each group, with the number of copied entries and the last key. Raises StoreError."""
+    """Copy all entries, resuming an interrupted migration, and verify that the destination has every key.
+
+    Keys before ``start`` are skipped. ``parallel`` is the number of concurrent reads. ``on_progress`` is called after
+    each batch, with the number of copied entries and the last key. Returns the number of entries of each kind. Raises
+    StoreError on failure.
+    """
     async with AsyncExitStack() as stack:
         source, destination = await _open(plan, stack)
-        here, there = await _note(source), await _note(destination)
-        if there is None:
-            if here is not None:
+        source_marker, destination_marker = await _note(source), await _note(destination)
+        if destination_marker is None:
+            if source_marker is not None:
                 raise StoreError("the source is part of another migration: finish that, or abandon it with -reset")
             if await destination.list("", limit=1):
                 raise StoreError("the destination is not empty: use an empty store")
             if not await source.list("", limit=1):
                 raise StoreError("the source is empty: does its configuration name the right place?")
-            there = {"id": secrets.token_hex(16), "after": ""} | ({"adoption": True} if plan.adoption else {})
-            await destination.commit({NOTE: orjson.dumps(there)})
-        if here is None and not there["after"]:  # also after an interruption between the two notes
-            await source.commit({NOTE: orjson.dumps({"id": there["id"]})})
-        elif here is None or here["id"] != there["id"]:
+            destination_marker = {"id": secrets.token_hex(16), "after": ""} | (
+                {"adoption": True} if plan.adoption else {}
+            )
+            await destination.commit({NOTE: orjson.dumps(destination_marker)})
+        # also after an interruption between writing the two markers
+        if source_marker is None and not destination_marker["after"]:
+            await source.commit({NOTE: orjson.dumps({"id": destination_marker["id"]})})
+        elif source_marker is None or source_marker["id"] != destination_marker["id"]:
             raise StoreError("the destination is part of another migration: finish that, or abandon it with -reset")
         copied = 0
-        async for keys in _groups(source, start or "", there["after"]):
+        async for keys in _groups(source, start or "", destination_marker["after"]):
             entries = await _read(source, keys, parallel)
             batch: dict[str, bytes | None] = {}
             size, last = 0, next(reversed(entries))
@@ -118,7 +124,7 @@ async def run(
                 size += len(value)
                 if size >= _GROUP_BYTES or key == last:
                     copied += len(batch)
-                    await destination.commit({**batch, NOTE: orjson.dumps(there | {"after": key})})
+                    await destination.commit({**batch, NOTE: orjson.dumps(destination_marker | {"after": key})})
                     told(copied, key)
                     batch, size = {}, 0
         counts = await _compare(source, destination, start or "")
@@ -128,30 +134,34 @@ async def run(
 
 
 async def _compare(source: Physical, destination: Physical, start: str) -> Counter[str]:
-    """Return how many entries both stores have of each kind. Raises StoreError if the destination lacks some."""
-    counts, missing, named = Counter[str](), Counter[str](), list[str]()
-    there = _walk(destination, "", start)
-    present = await anext(there, None)
+    """Return the number of copied entries of each kind. Raises StoreError if the destination lacks any key of the
+    source.
+    """
+    counts, missing, examples = Counter[str](), Counter[str](), list[str]()
+    destination_keys = _walk(destination, "", start)
+    present = await anext(destination_keys, None)
     async for key in _walk(source, "", start):
         while present is not None and present < key:
-            present = await anext(there, None)
+            present = await anext(destination_keys, None)
         if key < start or key == NOTE:
             continue
         (counts if present == key else missing)[kind_of(key)] += 1
-        if present != key and len(named) < _NAMED:
-            named.append(key)
+        if present != key and len(examples) < _NAMED:
+            examples.append(key)
     if missing:
         kinds = ", ".join(f"{number:,} of {number + counts[kind]:,} {kind}" for kind, number in missing.items())
         raise StoreError(
-            f"the destination lacks {kinds}, such as {', '.join(named)}: is its disk damaged, or did something else "
+            f"the destination lacks {kinds}, such as {', '.join(examples)}: is its disk damaged, or did something else "
             "write there? Start again with -reset"
         )
     return counts
 
 
 async def reset(plan: Plan) -> int:
-    """Abandon an unfinished migration: empty the destination, so that the source can be used again. A destination
-    without a note is not changed. Returns how many entries were removed. Raises StoreError."""
+    """Abandon an unfinished migration: empty the destination, and release the source for use.
+
+    A destination without a marker is not changed. Returns the number of removed entries. Raises StoreError on failure.
+    """
     async with AsyncExitStack() as stack:
         source, destination = await _open(plan, stack)
         removed = 0 if await _note(destination) is None else await _clear(destination)
@@ -160,7 +170,7 @@ async def reset(plan: Plan) -> int:
 
 
 async def prepare(destination: StorageConfig, cluster_addr: str) -> None:
-    """Remove what an interrupted ``operator adopt`` has left. Raises StoreError if the store is not empty then."""
+    """Remove the leftovers of an interrupted ``operator adopt``. Raises StoreError if the store is still not empty."""
     async with AsyncExitStack() as stack:
         store = await _open_destination(destination, cluster_addr, stack)
         if (await _note(store) or {}).get("adoption"):
@@ -170,7 +180,7 @@ async def prepare(destination: StorageConfig, cluster_addr: str) -> None:
 
 
 async def _clear(store: Physical) -> int:
-    """Delete all entries, and the note as the last one. Returns how many there were."""
+    """Delete all entries, and the marker last. Returns the number of entries."""
     removed = 0
     async for keys in _groups(store, "", ""):
         await store.commit(dict.fromkeys(keys))
@@ -180,12 +190,13 @@ async def _clear(store: Physical) -> int:
 
 
 async def _open(plan: Plan, stack: AsyncExitStack) -> tuple[Physical, Physical]:
-    """Open source and destination, which stay locked until the end."""
+    """Open the source and the destination, which stay locked until ``stack`` is closed."""
     source = await _open_store(plan.source, stack)
     return source, await _open_destination(plan.destination, plan.cluster_addr, stack)
 
 
 async def _open_destination(config: StorageConfig, cluster_addr: str, stack: AsyncExitStack) -> Physical:
+    """Open the destination store, and bootstrap it as a single-node cluster if it is a Raft store."""
     store = await _open_store(config, stack)
     bootstrap: Callable[[str], Awaitable[None]] | None = getattr(store, "bootstrap", None)
     if bootstrap is not None:
@@ -203,36 +214,39 @@ async def _open_store(config: StorageConfig, stack: AsyncExitStack) -> Physical:
 
 
 async def _note(store: Physical) -> dict[str, Any] | None:
+    """Return the store's migration marker, or None if it has none."""
     raw = await store.get(NOTE)
     return None if raw is None else orjson.loads(raw)
 
 
 async def _groups(store: Physical, start: str, after: str) -> AsyncIterator[list[str]]:
-    """All keys except that of the note, in order: from ``start`` on, and after ``after``."""
-    group: list[str] = []
+    """Yield the store's keys in sorted batches, from ``start`` (inclusive) and ``after`` (exclusive), without the
+    marker.
+    """
+    batch: list[str] = []
     async for key in _walk(store, "", max(start, after)):
         if key >= start and key > after and key != NOTE:
-            group.append(key)
-            if len(group) == _GROUP:
-                yield group
-                group = []
-    if group:
-        yield group
+            batch.append(key)
+            if len(batch) == _GROUP:
+                yield batch
+                batch = []
+    if batch:
+        yield batch
 
 
-async def _walk(store: Physical, folder: str, low: str) -> AsyncIterator[str]:
-    """The keys below ``folder`` in order, starting near ``low``."""
+async def _walk(store: Physical, prefix: str, lower_bound: str) -> AsyncIterator[str]:
+    """Yield the keys under ``prefix`` in order, skipping most of those before ``lower_bound``."""
     name = ""
     while True:
-        names = await store.list(folder, name, _PAGE)
+        names = await store.list(prefix, name, _PAGE)
         for name in names:
-            path = folder + name
-            if path < low and not low.startswith(path):
+            path = prefix + name
+            if path < lower_bound and not lower_bound.startswith(path):
                 continue
             if name.endswith("/"):
                 if await store.get(path) is not None:  # the name of an entry can end in a slash, too
                     yield path
-                async for key in _walk(store, path, low):
+                async for key in _walk(store, path, lower_bound):
                     yield key
             else:
                 yield path
@@ -241,15 +255,19 @@ async def _walk(store: Physical, folder: str, low: str) -> AsyncIterator[str]:
 
 
 async def _read(store: Physical, keys: Sequence[str], parallel: int) -> dict[str, bytes]:
-    async def part(keys: Sequence[str]) -> Mapping[str, bytes | None]:
+    """Read ``keys`` with up to ``parallel`` concurrent readers, keeping their order. Raises StoreError if one is
+    missing.
+    """
+
+    async def read_part(keys: Sequence[str]) -> Mapping[str, bytes | None]:
         if isinstance(store, ReadsAhead):
             return await store.read_ahead(keys)
         return {key: await store.get(key) for key in keys}
 
     size = -(-len(keys) // parallel)
-    parts = await asyncio.gather(*(part(keys[at : at + size]) for at in range(0, len(keys), size)))
-    found = {key: value for entries in parts for key, value in entries.items()}
-    entries = {key: value for key in keys if (value := found.get(key)) is not None}
+    parts = await asyncio.gather(*(read_part(keys[offset : offset + size]) for offset in range(0, len(keys), size)))
+    values = {key: value for entries in parts for key, value in entries.items()}
+    entries = {key: value for key in keys if (value := values.get(key)) is not None}
     if len(entries) != len(keys):
         raise StoreError("an entry of the source is listed, but cannot be read: is the store damaged?")
     return entries

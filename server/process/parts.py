@@ -1,4 +1,4 @@
-"""Creates the parts of a server from its configuration: store, seals and audit devices."""
+"""Creates a server's components from its configuration: the storage backend, the seals and the audit devices."""
 
 from __future__ import annotations
 
@@ -17,20 +17,27 @@ from ..mounts import plugins
 
 _SAME = {"file": "sqlite"}  # Vault's ``file`` store also needs only a directory
 _VAULTS = {"file": "core", "raft": "vault.db"}
-"""What the folders of Vault's and OpenBao's stores contain."""
+"""A file name that identifies a Vault or OpenBao data directory, by storage type."""
 
 
 def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
-    """Create the configured store, without opening it. ``waits``: whether ``ha_enabled`` applies, with which opening
-    waits while another server is using the store. Raises ConfigError."""
+    """Create the configured storage backend, without opening it. Raises ConfigError if the configuration is invalid.
+
+    If ``waits`` is false, ``ha_enabled`` is ignored, so that opening does not wait for another server to release the
+    store.
+    """
     assert store is not None
     options = {name: value for name, value in store.options.items() if waits or name != "ha_enabled"}
     with _named(store.origin):
-        folder = Path(options.get("path", ""))
-        if store.type in _VAULTS and (folder / _VAULTS[store.type]).exists() and not any(folder.glob("*.sqlite3")):
+        directory = Path(options.get("path", ""))
+        if (
+            store.type in _VAULTS
+            and (directory / _VAULTS[store.type]).exists()
+            and not any(directory.glob("*.sqlite3"))
+        ):
             raise InvalidRequest(
-                f"{folder} has data of Vault or OpenBao: name another path, and take over this data with "
-                f"`caveau operator adopt -config=FILE {folder}`, as docs/moving.md shows"
+                f"{directory} has data of Vault or OpenBao: name another path, and take over this data with "
+                f"`caveau operator adopt -config=FILE {directory}`, as docs/moving.md shows"
             )
         physical: Physical = _found("storage", store.type).from_config(options)
         return physical
@@ -44,8 +51,10 @@ def make_seal(config: ServerConfig) -> ServerSeal:
 
 
 def make_leaving_seal(config: ServerConfig) -> SealGroup | None:
-    """Create the disabled seals, which the active ones are to replace. Raises ConfigError."""
-    return _make_seals([each for each in config.seals if each.disabled])
+    """Create the disabled seals that the server is migrating away from, if there are any. Raises ConfigError on
+    failure.
+    """
+    return _make_seals([seal_config for seal_config in config.seals if seal_config.disabled])
 
 
 def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
@@ -54,24 +63,28 @@ def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
 
 
 def make_each_seal(configs: Iterable[SealConfig]) -> dict[str, Seal]:
-    """Create the seals that can unseal a server automatically, by their names. Raises ConfigError."""
+    """Create the auto-unseal seals among ``configs``, by name. Raises ConfigError on failure."""
     seals = {}
-    for each in configs:
-        if each.opens:
-            with _named(each.origin):
-                seals[each.name or each.type] = _found("seal", each.type).from_config(each.options)
+    for seal_config in configs:
+        if seal_config.opens:
+            with _named(seal_config.origin):
+                seals[seal_config.name or seal_config.type] = _found("seal", seal_config.type).from_config(
+                    seal_config.options
+                )
     return seals
 
 
 def check_audits(config: ServerConfig) -> None:
-    """Raise ConfigError if an audit device cannot be created, without which the server could not be unsealed."""
+    """Raise ConfigError if a configured audit device cannot be created, which would prevent unsealing."""
     for audit in config.audits:
         _check_audit(audit, config)
 
 
 def problems(config: ServerConfig) -> Iterator[str]:
-    """Find errors in the configuration of the parts. Missing files and environment variables are not reported, because
-    they may exist on the server's machine."""
+    """Yield the errors in the storage, seal, audit and TLS configuration.
+
+    Missing files and environment variables are not reported, because they may exist on the server's machine.
+    """
     from ..http.tls import without_files
 
     checks: list[Callable[[], object]] = [
@@ -109,17 +122,21 @@ def _check_audit(audit: AuditConfig, config: ServerConfig) -> None:
 
 
 def _found(kind: str, type_: str) -> Any:
-    """Load the plugin that creates parts of this type. Raises InvalidRequest."""
+    """Load the plugin of the given kind (storage, seal or audit) and type. Raises InvalidRequest if it is not
+    installed.
+    """
     type_ = _SAME.get(type_, type_) if kind == "storage" else type_
     if plugins.find(kind, type_) is None:
-        known = ", ".join(sorted(plugins.installed(kind)))
-        raise InvalidRequest(f'{kind} "{type_}" is not installed; there are: {known}')
+        installed = ", ".join(sorted(plugins.installed(kind)))
+        raise InvalidRequest(f'{kind} "{type_}" is not installed; there are: {installed}')
     return plugins.load(kind, type_)
 
 
 @contextmanager
 def _named(origin: str) -> Iterator[None]:
-    """Raise errors as ConfigError, with their place in the configuration."""
+    """Convert a CaveauError in the block to a ConfigError that starts with ``origin``, its location in the
+    configuration.
+    """
     try:
         yield
     except CaveauError as error:

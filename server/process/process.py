@@ -1,7 +1,7 @@
 """The server process, from its configuration to its exit code.
 
-The order matters: addresses are bound before the store is opened, so that a wrong address does no harm. Requests are
-answered only after the core has started.
+The startup order matters. Addresses are bound before storage is opened, so that a wrong address does no harm, and
+requests are served only after the core has started.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("caveau.server.process")
 
 DRAIN_SECONDS = 10.0
-"""Time for requests in progress to finish, after the process was told to end."""
-_UNSEAL_RETRY_SECONDS = 2.0, 60.0  # first and longest pause
-_ALONE_SECONDS = 3.0  # for opening a store that other servers may be using, before this one answers as a standby
-_SETTLED_SECONDS = 1.0  # delay of ``memory.settle``, so that the first answers need not wait for it
-_AS_OTHERS = (  # Testcontainers and the like wait for these lines, and would give up after a minute
+"""How long in-flight requests get to finish at shutdown."""
+_UNSEAL_RETRY_SECONDS = 2.0, 60.0  # initial and maximum backoff
+_ALONE_SECONDS = 3.0  # how long to wait for the HA lock before serving as a standby
+_SETTLED_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
+_AS_OTHERS = (  # Testcontainers and similar tools wait for these lines, and time out without them
     "For programs that wait for the message of another server:\n"
     "==> Vault server started! Log data will stream in below:\n"
     "==> OpenBao server started! Log data will stream in below:"
@@ -66,8 +66,10 @@ leases expired, 99.5 % of echoes took less than 0.6 ms with an interval of 0.2 m
 
 
 def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None) -> int:
-    """Run a server until SIGTERM or SIGINT. ``signals`` are those that came earlier. Returns the exit code: 0, or 1
-    with the reason on standard error."""
+    """Run a server until SIGTERM or SIGINT. ``signals`` holds the signals that arrived earlier.
+
+    Returns the exit code: 0, or 1 after printing the error to standard error.
+    """
     gc.disable()  # during startup, because nearly all objects created there are permanent
     take_name()
     set_limits()
@@ -89,6 +91,7 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
 
 
 def _workers(config: ServerConfig, dev: DevOptions | None) -> Workers | None:
+    """Create the worker pool, or return None if worker processes are disabled or unsupported in this configuration."""
     controlled = dev is not None and dev.control  # tests only control this process
     possible = not config.telemetry.otlp_endpoint and sys.platform != "darwin"  # see without_effect
     if not config.worker_processes or not possible or controlled:
@@ -99,6 +102,10 @@ def _workers(config: ServerConfig, dev: DevOptions | None) -> Workers | None:
 
 
 class _Process:
+    """Owns the listeners, storage, seals and background tasks of a server, and runs its startup, reload and
+    shutdown.
+    """
+
     def __init__(self, config: ServerConfig, dev: DevOptions | None, workers: Workers | None) -> None:
         from ..http.listeners import Listener
         from ..sys import usage  # after garbage collection is disabled
@@ -106,7 +113,7 @@ class _Process:
         self.config = config
         self.dev = dev
         self.workers = workers
-        self.listeners = [Listener(each) for each in config.listeners]
+        self.listeners = [Listener(listener_config) for listener_config in config.listeners]
         self.physical: Physical
         self.seal: ServerSeal
         self.leaving: SealGroup | None = None
@@ -122,10 +129,10 @@ class _Process:
         self.ended = asyncio.Event()
         self.to_reload = asyncio.Event()
         self.keepers: dict[Listener, Keeper] = {}
-        self.turn = asyncio.Lock()  # of the keepers
+        self.turn = asyncio.Lock()  # shared by the certificate renewers
 
     def prepare(self) -> None:
-        """Create the parts and bind the addresses, to find errors before anything starts."""
+        """Create the components and bind the addresses, so that errors surface before anything starts."""
         self.physical = parts.make_store(self.config.storage)
         self.seal, self.leaving = parts.make_seal(self.config), parts.make_leaving_seal(self.config)
         parts.check_audits(self.config)
@@ -134,7 +141,7 @@ class _Process:
             if listener.config.tls_acme_domains:
                 _provide_certificate(listener)
             listener.bind()
-        if self.dev and self.dev.persist:  # with the address, no other server is just starting there
+        if self.dev and self.dev.persist:  # holding the address proves that no other server is starting there
             clear_unfinished(self.dev.persist)
         if self.dev and self.dev.cluster_json:
             remove_cluster_json(self.dev.cluster_json)  # left by a killed server
@@ -147,17 +154,19 @@ class _Process:
 
             assert isinstance(self.physical, ClusterStore)
             self.raft = Cluster(self.physical, self.config, SystemClock())
-            self.raft.engine.has_concurrent_requests = lambda: any(each.crowded for each in self.listeners)
+            self.raft.engine.has_concurrent_requests = lambda: any(listener.crowded for listener in self.listeners)
             self.raft.bind()
 
     @property
     def url(self) -> str:
         """The URL of the server for clients on this machine."""
-        listener = next((each for each in self.listeners if each.config.type == "tcp"), self.listeners[0])
+        listener = next(
+            (candidate for candidate in self.listeners if candidate.config.type == "tcp"), self.listeners[0]
+        )
         return listener.url.replace("://[::]:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
 
     async def serve(self, signals: Signals) -> None:
-        """Open the store and answer requests, until a signal or the loss of the store ends this."""
+        """Open storage and serve requests until a signal arrives or the storage lock is lost, then shut down."""
         self.heed_signals(signals)
         if self.ended.is_set():
             return
@@ -189,7 +198,7 @@ class _Process:
             raise self.deposed
 
     async def take_store(self, core: Core) -> None:
-        """Let the core use the store, which is open now. Raises StoreError if a migration of it is unfinished."""
+        """Attach the core to the opened storage. Raises StoreError if the storage has an unfinished migration."""
         from . import migration
 
         if self.raft is not None:
@@ -202,6 +211,7 @@ class _Process:
             await core.role.begin()
 
     def begin_tasks(self, core: Core) -> None:
+        """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
         from ..sys import usage
 
         self.tasks.begin(_turn(core))
@@ -209,15 +219,17 @@ class _Process:
             self.tasks.begin(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
         if isinstance(self.physical, ExclusiveStore):
             self.tasks.begin(self.watch_lead(self.physical, core))
-        for each in self.config.applied:
+        for applied_config in self.config.applied:
             from ..apply.watcher import Watcher
 
-            watcher = Watcher(core, each, core.clock, core.metrics)
+            watcher = Watcher(core, applied_config, core.clock, core.metrics)
             core.watched_folders.append(watcher.status)
             self.tasks.begin(watcher.run())
 
     def new_core(self, role: Callable[[Core], Role] = Role) -> Core:
-        """Create the core. Worker processes take connections from the listeners, so call this before those answer."""
+        """Create the core. Call this before the listeners serve, so that worker processes can take their
+        connections.
+        """
         from ..core import Core
 
         clock: Clock | None = None
@@ -251,39 +263,43 @@ class _Process:
         say(banner(self.config, self.listeners, cluster_addr))
 
     async def stop(self, core: Core) -> None:
+        """Shut down gracefully: transfer leadership if registered in Kubernetes, drain requests, and stop the core."""
         if self.ended.is_set():
             say("==> Caveau shutdown triggered")
             notify("STOPPING=1")
         if self.registration is not None:
             await self.registration.hand_over()
         if self.parent is not None:
-            self.parent.close()  # where warnings are errors, uvloop would otherwise wait for it without end
+            self.parent.close()  # with warnings as errors, uvloop would otherwise wait for it forever
         if self.dev and self.dev.cluster_json:
             await asyncio.to_thread(remove_cluster_json, self.dev.cluster_json, self.url)
         core.end_streams()
         await tasks.end(*self.tasks)
-        ending = [listener.stop(DRAIN_SECONDS) for listener in self.listeners]
+        shutdowns = [listener.stop(DRAIN_SECONDS) for listener in self.listeners]
         if self.workers is not None:
-            ending.append(self.workers.close(DRAIN_SECONDS))
+            shutdowns.append(self.workers.close(DRAIN_SECONDS))
         if self.registration is not None:
-            ending.append(self.registration.leave())
-        await asyncio.gather(*ending)
+            shutdowns.append(self.registration.leave())
+        await asyncio.gather(*shutdowns)
         await core.stop()
         if self.tracing is not None:
             await asyncio.to_thread(self.tracing.close)
 
     async def open(self, core: Core | None) -> bool:
-        """Returns False if the process must end before. ``core`` answers while another server has the store."""
-        opening, ending = asyncio.create_task(self.physical.open()), asyncio.create_task(self.ended.wait())
-        either = {opening, ending}
+        """Open storage, waiting for its HA lock if necessary. Returns False if shutdown was requested first.
+
+        If ``core`` is given, it serves requests as a standby while another server holds the lock.
+        """
+        opening, shutdown = asyncio.create_task(self.physical.open()), asyncio.create_task(self.ended.wait())
+        pending = {opening, shutdown}
         if core is not None:
-            await asyncio.wait(either, timeout=_ALONE_SECONDS, return_when=asyncio.FIRST_COMPLETED)
-            if not (opening.done() or ending.done()):
+            await asyncio.wait(pending, timeout=_ALONE_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            if not (opening.done() or shutdown.done()):
                 self.introduce()
                 await self.serve_requests(core)
                 notify("READY=1")
-        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-        ending.cancel()
+        await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+        shutdown.cancel()
         opening.cancel()  # no effect if it is done
         await asyncio.wait({opening})
         if opening.cancelled():
@@ -292,6 +308,7 @@ class _Process:
         return True
 
     async def serve_requests(self, core: Core) -> None:
+        """Start the listeners, and the tasks for certificate renewal, reloads and service registration."""
         self.answering = True
         if self.dev and self.dev.control:
             await self.control_by_tests(core)
@@ -307,31 +324,34 @@ class _Process:
             self.tasks.begin(self.registration.keep())
 
     def keep_certificates(self, core: Core) -> None:
-        """Renew the certificates that listeners get by ACME. Call this again after a reload."""
-        for keeper in self.keepers.values():
-            keeper.reloaded()
+        """Start a renewer for each listener with an ACME certificate, and wake the existing ones. Call again after a
+        reload.
+        """
+        for renewer in self.keepers.values():
+            renewer.reloaded()
         for listener in self.listeners:
             if listener.config.tls_acme_domains and listener not in self.keepers:
                 from ..certificates.keeper import Keeper
 
-                keeper = self.keepers[listener] = Keeper(core, listener, self.renew_workers, self.turn)
-                self.tasks.begin(keeper.run())
+                renewer = self.keepers[listener] = Keeper(core, listener, self.renew_workers, self.turn)
+                self.tasks.begin(renewer.run())
 
     def handler(self, core: Core, listener: Listener) -> Handler:
+        """Build the request handler for a listener, wrapped by ``DevControl`` if that is enabled."""
         from ..edge.access_log import handler
         from ..edge.edge import Edge
 
         edge = Edge(core, listener.config)
-        chosen = handler(edge, listener.config, core.config, core.role.node)
-        return chosen if self.control is None else self.control.wrap(chosen)
+        listener_handler = handler(edge, listener.config, core.config, core.role.node)
+        return listener_handler if self.control is None else self.control.wrap(listener_handler)
 
     def renew_workers(self) -> None:
-        """Call this after a change of settings or certificates."""
+        """Replace the worker processes, if there are any, after a change of settings or certificates."""
         if self.workers is not None:
             self.workers.renew()
 
     async def control_by_tests(self, core: Core) -> None:
-        """Let tests control the server. See ``DevControl``."""
+        """Enable the ``-dev-control`` endpoints (see ``DevControl``), and exit when the parent process does."""
         from ...storage.inmem import InmemStore
         from .dev_control import DevControl, end_with_parent
 
@@ -340,10 +360,11 @@ class _Process:
         self.parent = await end_with_parent(self.ended)
 
     async def start(self, core: Core) -> None:
-        """Unseal and initialize the server, as far as it can do this itself, and tell everyone that it is ready."""
+        """Auto-unseal and self-initialize the server if it is configured to, start serving, and report readiness."""
         keys: DevKeys | None = None
         if not self.answering and (self.dev or not core.seal.by_shares):
-            from .. import unsealed  # noqa: F401  # needed at once, and loading it in a thread takes longer
+            # needed immediately, and importing it in a thread is slower
+            from .. import unsealed  # noqa: F401
         try:
             await core.start()
         except CaveauError as error:
@@ -373,19 +394,22 @@ class _Process:
             _log.info("this server is not initialized%s", _where(self.config))
 
     def finish_dev(self, dev: DevOptions, keys: DevKeys | None) -> None:
+        """Write the ``-dev-cluster-json`` file if it was requested, and print the dev mode banner."""
         if dev.cluster_json:
             write_cluster_json(dev.cluster_json, self.url, dev.ca_file, keys)
         store = self.config.storage
         say(dev_banner(self.url, dev, keys, in_memory=store is None or store.type == "inmem"))
 
     async def initialize(self, core: Core) -> None:
-        """Do what remains of the automatic initialization. Raises CaveauError if the server cannot be initialized."""
+        """Run the remaining self-initialization steps. Raises CaveauError if the server cannot be initialized."""
         if not core.seal.by_shares:
             from .first_start import first_start
 
             await first_start(core)
 
     async def retry_unseal(self, core: Core) -> None:
+        """Retry auto-unseal and self-initialization, with backoff, until they succeed."""
+
         async def unseal() -> None:
             await core.start()
             await self.initialize(core)
@@ -394,7 +418,7 @@ class _Process:
         await tasks.until_done(unseal, "the server could not be unsealed", *_UNSEAL_RETRY_SECONDS)
 
     async def watch_lead(self, store: ExclusiveStore, core: Core) -> None:
-        """Seal and end the process when another server may be using the store, because cached data may be outdated."""
+        """Wait until the storage lock is lost, then seal and shut down, because cached data may be stale."""
         self.deposed = await store.deposed()
         _log.error("sealing the server and stopping it: %s", self.deposed)
         try:
@@ -405,23 +429,24 @@ class _Process:
     # Signals
 
     def heed_signals(self, signals: Signals) -> None:
-        """Act on signals from now on, and on those that came earlier."""
+        """Install the signal handlers on the event loop, and act on the signals that arrived during startup."""
         loop = asyncio.get_running_loop()
 
-        def end() -> None:
+        def request_shutdown() -> None:
             self.ended.set()
-            for number in ENDING:  # a second signal ends the process immediately
+            for number in ENDING:  # a second signal terminates the process immediately
                 loop.remove_signal_handler(number)
 
         loop.add_signal_handler(signal.SIGHUP, self.to_reload.set)
         for number in ENDING:
-            loop.add_signal_handler(number, end)
+            loop.add_signal_handler(number, request_shutdown)
         if signals.reload:
             self.to_reload.set()
         if signals.end:
-            end()
+            request_shutdown()
 
     async def reload_when_told(self, core: Core) -> None:
+        """Reload the configuration after each SIGHUP, until cancelled."""
         while True:
             await self.to_reload.wait()
             self.to_reload.clear()
@@ -433,13 +458,13 @@ class _Process:
 
 
 def _where(config: ServerConfig) -> str:
-    """Name the place of an empty store. A relative path may lead to another place than it did before."""
+    """Return a log message suffix with the absolute storage path, since a relative path may now resolve elsewhere."""
     path = config.storage.options.get("path") if config.storage else None
     return f": there is no data in {Path(path).absolute()} yet" if path else ""
 
 
 def _provide_certificate(listener: Listener) -> None:
-    """Create a temporary certificate if a listener has none yet. Raises ConfigError."""
+    """Create a temporary self-signed certificate if the listener has none yet. Raises ConfigError on failure."""
     from ..certificates.pair import provide
 
     pair = provide(listener.config)
@@ -452,7 +477,7 @@ def _provide_certificate(listener: Listener) -> None:
 
 
 async def _turn(core: Core) -> None:
-    """End each interval of the metrics on time, and call ``memory.settle``."""
+    """Roll the metrics over at each interval boundary and call ``memory.tune_gc``, until cancelled."""
     from ..telemetry.runtime import collections_measured
 
     with collections_measured(core.metrics):

@@ -1,4 +1,6 @@
-"""Registers the server at Kubernetes: labels on its pod say whether it is active, so that services can select it."""
+"""Kubernetes service registration: labels the server's pod with its state, so that services can select the active
+node.
+"""
 
 from __future__ import annotations
 
@@ -24,30 +26,32 @@ from ..core import Core
 
 _log = logging.getLogger("caveau.server.registration")
 
-_LOOK_SECONDS = 0.25  # between two looks at the state of the server, which cost a few microseconds
-_RETRY_SECONDS = 1.0, 10.0  # first and longest pause after a failure
-_SECONDS = 15.0  # for an answer
+_LOOK_SECONDS = 0.25  # checking the server's state costs a few microseconds
+_RETRY_SECONDS = 1.0, 10.0  # initial and maximum backoff
+_SECONDS = 15.0
 _OVERLAP_SECONDS = 0.5
-"""A node that hands over stays labelled as active for so long, because the service of the active node refuses clients
-while no pod has this label. The node forwards their requests."""
-_NOTICE_SECONDS = 2.0  # until other labels have changed where services lead, which takes another half a second
-_LEAVE_SECONDS = 2.0  # the server does not wait longer for the API server when it ends
+"""How long a node that has stepped down keeps the active label, and forwards requests. The active service would refuse
+connections while no pod has that label."""
+_NOTICE_SECONDS = 2.0  # for the labels to change and for services to follow, which takes another half second
+_LEAVE_SECONDS = 2.0  # how long shutdown waits for the API server
 
 
 class Registration:
-    """Has the labels and values of Vault. Failures are logged and tried again, while the server answers requests."""
+    """Keeps Vault's state labels on the pod up to date. Failures are logged and retried, and do not affect requests."""
 
     def __init__(self, core: Core, config: RegistrationConfig) -> None:
         self._core, self._config = core, config
         self._initialized = False
-        self._told: Mapping[str, str] = {}  # the labels that the pod has
+        self._told: Mapping[str, str] = {}  # the labels last applied to the pod
 
     async def keep(self) -> None:
+        """Poll the server's state and update the labels, until cancelled."""
         while True:
             await tasks.until_done(self._update, "the labels of the pod were not changed", *_RETRY_SECONDS)
             await asyncio.sleep(_LOOK_SECONDS)
 
     async def _update(self) -> None:
+        """Apply the current labels if they changed, removing the active label only after a short overlap."""
         labels = await self._labels()
         if self._told.get("vault-active") == "true" and self._core.role.follows:
             await asyncio.sleep(_OVERLAP_SECONDS)
@@ -56,8 +60,10 @@ class Registration:
             await self._tell(labels)
 
     async def hand_over(self) -> None:
-        """If this is the active node of a cluster, let another one take over before this one stops answering. Until
-        Kubernetes has changed the service of the active node, requests still come here, and are forwarded."""
+        """Step down before shutdown if this is the active node of a cluster, and wait for Kubernetes to notice.
+
+        Until the active service points to the new leader, requests still arrive here and are forwarded.
+        """
         core = self._core
         if core.raft is None or core.sealed or core.role.follows or core.role.alone:
             return
@@ -66,7 +72,7 @@ class Registration:
             await asyncio.sleep(_NOTICE_SECONDS)
 
     async def leave(self) -> None:
-        """Say that the server ends, if the API server answers soon."""
+        """Label the pod as inactive and sealed at shutdown. A failure or timeout is only logged."""
         if not self._told:
             return
         try:
@@ -76,6 +82,7 @@ class Registration:
             _log.warning("the labels of the pod still say that the server runs: %s", str(error) or "no answer in time")
 
     async def _labels(self) -> Mapping[str, str]:
+        """Return the labels that describe the server's current state."""
         core, role = self._core, self._core.role
         self._initialized = self._initialized or not core.sealed or await core.seal.initialized()
         state = {
@@ -88,20 +95,23 @@ class Registration:
         return {**labels, "vault-version": VAULT_VERSION}
 
     async def _tell(self, labels: Mapping[str, str]) -> None:
-        """Set the labels. The pod's files are read each time, because Kubernetes replaces them. Raises Unavailable."""
+        """Patch the pod's labels through the Kubernetes API. Raises Unavailable on failure.
+
+        The service account files are read each time, because Kubernetes rotates them.
+        """
         host, port = (os.environ.get(f"KUBERNETES_SERVICE_{name}", "") for name in ("HOST", "PORT"))
-        place = join_address(host, int(port) if port.isdecimal() else 443)
+        api_address = join_address(host, int(port) if port.isdecimal() else 443)
         if not host:
             raise Unavailable("KUBERNETES_SERVICE_HOST is not set: the server does not run in a pod")
-        trusted, token = await pod_file("ca.crt"), await pod_file("token")
-        if not (trusted and token):
+        ca_pem, token = await pod_file("ca.crt"), await pod_file("token")
+        if not (ca_pem and token):
             raise Unavailable(f"{FOLDER} has no token and CA certificate: does the pod mount them?")
         namespace = self._config.namespace or (await pod_file("namespace")).strip()
         pod = self._config.pod_name or socket.gethostname()
-        url = f"https://{place}/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(pod, safe='')}"
+        url = f"https://{api_address}/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(pod, safe='')}"
         headers = {"Authorization": f"Bearer {token.strip()}", "Content-Type": "application/merge-patch+json"}
         body = orjson.dumps({"metadata": {"labels": labels}})
-        client = StdlibHttpClient(trusted, proxies=False, short_wildcards=True)
+        client = StdlibHttpClient(ca_pem, proxies=False, short_wildcards=True)
         try:
             async with asyncio.timeout(_SECONDS):
                 response = await client.request(

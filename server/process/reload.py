@@ -30,11 +30,16 @@ _READ_AGAIN = ("_ENABLE_FILE_PERMISSIONS_CHECK", "_LOG_REQUESTS_LEVEL")
 
 
 async def reload(
-    core: Core, listeners: Sequence[Listener], handler: Callable[[Listener], Handler], renew_workers: Callable[[], None]
+    core: Core,
+    listeners: Sequence[Listener],
+    handler: Callable[[Listener], Handler],
+    restart_workers: Callable[[], None],
 ) -> None:
-    """Apply changes to the settings that are declared with ``reloads``, and to audit devices. Read the certificates
-    again, and reopen the log files. Errors are logged and change nothing. ``handler`` creates the handler of a listener
-    for the new settings."""
+    """Reload the configuration: apply the settings declared with ``reloads`` and the audit devices.
+
+    This also reloads the TLS certificates and reopens the log files. Errors are logged, and leave the previous settings
+    in place. ``handler`` creates a listener's handler for the new settings.
+    """
     say("==> Caveau reload triggered")
     notify(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
     old = core.config
@@ -43,7 +48,7 @@ async def reload(
     except ConfigError as error:
         for problem in error.problems:
             _log.error("reload: %s", problem)
-        new = replace(old, listeners=tuple(each.config for each in listeners))
+        new = replace(old, listeners=tuple(listener.config for listener in listeners))
     else:
         for level, text in new.notices:
             _log.log(LEVELS[level], "reload: %s", text)
@@ -59,8 +64,11 @@ async def reload(
     if (warning := unauthenticated_access_warning(core.config)) and warning != unauthenticated_access_warning(old):
         _log.warning("reload: %s", warning)
     for listener in listeners:
-        place = listener.config.type, listener.config.address
-        changed = next((each for each in new.listeners if (each.type, each.address) == place), listener.config)
+        endpoint = listener.config.type, listener.config.address
+        changed = next(
+            (candidate for candidate in new.listeners if (candidate.type, candidate.address) == endpoint),
+            listener.config,
+        )
         listener.change(changed)
         try:
             if changed.tls_acme_domains and not listener.config.tls_acme_domains:
@@ -73,14 +81,17 @@ async def reload(
         listener.use(handler(listener))
     async with core.seal.lock:  # if the server is being unsealed, wait for its devices
         await core.audit.reload(new, core.tenant)
-    renew_workers()
+    restart_workers()
     _log.info("reloaded")
     notify("READY=1")
 
 
 def _reread(config: ServerConfig) -> ServerConfig:
-    """The log level in the files takes precedence over flags and environment, as in Vault. Raises ConfigError."""
-    kept = {name: value for name, value in os.environ.items() if name.endswith(_READ_AGAIN)}
-    new = load(config.sources, kept)
+    """Load and validate the configuration files again. Raises ConfigError if they are invalid.
+
+    As in Vault, the log level in the files now takes precedence over flags and the environment.
+    """
+    environ = {name: value for name, value in os.environ.items() if name.endswith(_READ_AGAIN)}
+    new = load(config.sources, environ)
     check_audits(new)
     return new

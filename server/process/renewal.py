@@ -1,4 +1,4 @@
-"""Loads the listeners' certificates again when other programs replace their files, as cert-manager and certbot do."""
+"""Reloads the listeners' certificates when an external tool, such as cert-manager or certbot, replaces their files."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _log = logging.getLogger("caveau.server.process")
 _LOOK_SECONDS = 30.0
 
 
-async def watch(listeners: Sequence[Listener], renewed: Callable[[], None]) -> None:
-    """``renewed`` is called after each new certificate."""
+async def watch(listeners: Sequence[Listener], on_reloaded: Callable[[], None]) -> None:
+    """Poll the listeners' certificate files and reload those that changed, calling ``on_reloaded`` after each."""
     while True:
         await asyncio.sleep(_LOOK_SECONDS)
         for listener in listeners:
@@ -25,8 +25,8 @@ async def watch(listeners: Sequence[Listener], renewed: Callable[[], None]) -> N
                 continue
             try:
                 await listener.reload()
-            except ConfigError as error:  # perhaps only one of the files is there yet
+            except ConfigError as error:  # perhaps only one of the files has been replaced so far
                 _log.error("%s keeps its old certificate: %s", listener.url, error)
             else:
                 _log.info("%s has a new certificate", listener.url)
-                renewed()
+                on_reloaded()

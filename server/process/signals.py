@@ -1,7 +1,7 @@
-"""Signals that arrive while the server starts, which takes seconds on a busy machine.
+"""Defers signals that arrive during startup, which takes seconds on a busy machine.
 
-By default, SIGHUP would end the process, and SIGINT would interrupt an import, which crashes some libraries. SIGTERM
-would leave files behind, and have no effect in a container, where the server is the first process.
+By default, SIGHUP would terminate the process, and SIGINT would interrupt an import, which crashes some libraries.
+SIGTERM would leave files behind, and would have no effect in a container, where the server is PID 1.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ ENDING = (signal.SIGTERM, signal.SIGINT)
 
 
 class Signals:
-    """Notes the signals during a ``with`` statement, until the event loop handles them."""
+    """A context manager that records reload and shutdown signals until the event loop can handle them."""
 
     def __init__(self) -> None:
         self.reload = self.end = False
@@ -24,14 +24,17 @@ class Signals:
         self._before = {number: signal.signal(number, self._note) for number in (signal.SIGHUP, *ENDING)}
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
         for number, handler in self._before.items():
             signal.signal(number, handler)
 
     def _note(self, number: int, frame: FrameType | None) -> None:
+        """Record a signal: SIGHUP requests a reload, and any other a shutdown."""
         if number == signal.SIGHUP:
             self.reload = True
             return
         self.end = True
-        for each in ENDING:  # a second signal ends the process immediately
-            signal.signal(each, signal.SIG_DFL)
+        for signal_number in ENDING:  # a second signal terminates the process immediately
+            signal.signal(signal_number, signal.SIG_DFL)

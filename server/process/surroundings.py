@@ -1,4 +1,4 @@
-"""What the process uses of its machine: limits, the log, its pid file, and systemd."""
+"""Operating system integration: resource limits, the process title, logging setup, the PID file and systemd."""
 
 from __future__ import annotations
 
@@ -17,28 +17,32 @@ from ..logs.log_levels import LEVELS
 
 _log = logging.getLogger("caveau.server.process")
 _FILES_OF_MACOS = 10240
-"""The number of open files that macOS allows a process that has no limit (OPEN_MAX in setrlimit(2))."""
+"""The number of open files that macOS allows a process without a limit (OPEN_MAX in setrlimit(2))."""
 
 
 def set_limits() -> None:
-    """Allow as many open files as possible, and no core dumps, which would contain all keys in plaintext."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for files in (most, min(most, _FILES_OF_MACOS)):
+    """Raise the limit on open files to its maximum, and disable core dumps, which would contain all keys in
+    plaintext.
+    """
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for soft_limit in (hard_limit, min(hard_limit, _FILES_OF_MACOS)):
         with contextlib.suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (files, most))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (soft_limit, hard_limit))
             break
     with contextlib.suppress(ValueError, OSError):
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 
 def take_name() -> None:
-    """Let other programs see this process as ``vault server ...`` or ``caveau server ...``, and not as the interpreter
-    with its script. Containers are often stopped with ``kill $(pidof vault)``."""
+    """Set the process title to ``vault server ...`` or ``caveau server ...`` instead of the Python interpreter.
+
+    Containers are often stopped with ``kill $(pidof vault)``.
+    """
     name = Path(sys.argv[0]).name
     title = os.fsencode("\0".join([name if name != "__main__.py" else "caveau", *sys.argv[1:], ""]))
-    with contextlib.suppress(OSError, ValueError):  # only the name is missing then
-        numbers = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
-        begin, end = int(numbers[45]), int(numbers[46])  # arg_start and arg_end in proc_pid_stat(5)
+    with contextlib.suppress(OSError, ValueError):  # the title is not essential
+        stat_fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
+        begin, end = int(stat_fields[45]), int(stat_fields[46])  # arg_start and arg_end in proc_pid_stat(5)
         if begin and len(title) <= end - begin:
             with open("/proc/self/mem", "r+b", buffering=0) as memory:
                 memory.seek(begin)
@@ -46,6 +50,7 @@ def take_name() -> None:
 
 
 def start_logging(config: ServerConfig) -> None:
+    """Configure logging, and log the configuration's notices. Raises ConfigError if the log file cannot be written."""
     try:
         logs.configure(
             level=config.log_level or "info",
@@ -63,33 +68,37 @@ def start_logging(config: ServerConfig) -> None:
 
 @contextlib.contextmanager
 def pid_file(config: ServerConfig) -> Iterator[None]:
+    """Write the configured PID file, and remove it when the block exits. Raises ConfigError if it cannot be written."""
     if not config.pid_file:
         yield
         return
     path = Path(config.pid_file)
     try:
         path.write_text(f"{os.getpid()}\n")
-        if made := path.is_file():  # do not change or remove /dev/null
+        if is_regular_file := path.is_file():  # do not change or remove /dev/null
             path.chmod(config.pid_file_mode)
     except OSError as error:
         raise ConfigError(f"pid_file: {path} cannot be written: {error.strerror}") from None
     try:
         yield
     finally:
-        if made:
+        if is_regular_file:
             with contextlib.suppress(OSError):
                 path.unlink()
 
 
 def say(text: str) -> None:
-    """Print ``text``, if that is possible. The server also works while the disk with its output is full, or after the
-    program that read it has ended. So this does not use the buffer of ``print``, which would keep failing."""
+    """Write a line to standard output, ignoring errors.
+
+    The server must keep working if its output is on a full disk or a closed pipe. This bypasses the buffer of
+    ``print``, which would keep failing.
+    """
     with contextlib.suppress(OSError):
         os.write(sys.stdout.fileno(), f"{text}\n".encode(errors="surrogateescape"))
 
 
 def notify(state: str) -> None:
-    """Report the state to systemd (sdnotify(3)), if it has started this process and expects reports."""
+    """Send a status notification to systemd (sd_notify(3)), if it started this process and expects notifications."""
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:
         return

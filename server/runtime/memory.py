@@ -11,22 +11,25 @@ from weakref import ref
 _GC_THRESHOLD = (20_000, 20, 20)  # requests create no reference cycles, so garbage is rare
 
 _M_MMAP_THRESHOLD = -3  # mallopt(3)
-_LARGE = 128 << 10  # bytes; the value with which glibc starts
+_LARGE = 128 << 10  # glibc's initial value
 
 _expects_large = False
 _served: ref[Any] | None = None
-"""The server object at the last call of ``settle``."""
+"""The owner that was last passed to ``tune_gc``."""
 
 
-def settle(serves: object) -> None:
-    """Call this every few seconds. If ``serves`` is a new object (None: no server), exclude existing objects from
-    garbage collection: they are permanent, and walking them causes the longest pauses."""
+def settle(owner: object) -> None:
+    """Freeze long-lived objects and enable garbage collection whenever ``owner`` changes. Call this every few seconds.
+
+    ``owner`` is the object that holds the unsealed server's state, or None. The objects that exist at that point are
+    permanent, and traversing them causes the longest collection pauses.
+    """
     global _served
-    if _served is not None and _served() is serves:
+    if _served is not None and _served() is owner:
         return
     if _served is not None and _served() is not None:
         gc.unfreeze()  # the old objects are no longer permanent
-    _served = ref(_Nothing() if serves is None else serves)
+    _served = ref(_Nothing() if owner is None else owner)
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLD)
@@ -34,11 +37,10 @@ def settle(serves: object) -> None:
 
 
 async def expect_large_blocks() -> None:
-    """Call this before the first large block of memory is needed. From then on, each is returned to the system as soon
-    as it is free.
+    """Make glibc return large blocks to the system as soon as they are freed. Call this before allocating the first.
 
-    By default, glibc keeps blocks of up to 32 MB once one of that size was freed. Three requests of 31 MB would then
-    keep 200 MB.
+    By default, once a block of up to 32 MB has been freed, glibc keeps blocks of that size. Three requests of 31 MB
+    would then retain 200 MB.
     """
     global _expects_large
     if not _expects_large:
@@ -47,11 +49,12 @@ async def expect_large_blocks() -> None:
 
 
 def _fix_threshold() -> None:
-    import ctypes  # takes long, and few servers get large requests
+    """Pin glibc's mmap threshold, which disables its dynamic adjustment."""
+    import ctypes  # slow to import, and few servers get large requests
 
     with suppress(AttributeError, OSError):  # another C library
         ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, _LARGE)
 
 
 class _Nothing:
-    """A weak reference to an instance is dead immediately."""
+    """A placeholder whose weak references are dead immediately."""

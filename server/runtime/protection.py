@@ -1,4 +1,4 @@
-"""Protects the process from others of the same user."""
+"""Protects the process from other processes of the same user."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ _DUMPABLE = 4  # PR_SET_DUMPABLE
 
 
 def hide_memory() -> None:
-    """Let no other process of the same user read the memory and the environment of this one. Administrators still can,
-    and so can their debuggers. Only Linux has this."""
+    """Prevent other processes of the same user from reading this one's memory and environment (Linux only).
+
+    Administrators and their debuggers still can.
+    """
     if sys.platform == "linux":
-        import ctypes  # takes long, and few servers run programs of others
+        import ctypes  # slow to import, and few servers run external plugins
 
         ctypes.CDLL(None).prctl(_DUMPABLE, 0, 0, 0, 0)

@@ -23,7 +23,7 @@ _OPEN_METRICS = "application/openmetrics-text"  # requested by Prometheus server
 QUANTILES = (0.5, 0.9, 0.99)
 _TOTAL = re.compile(rb"^(# (?:HELP|TYPE) \S+)_total ", re.MULTILINE)
 _SINCE_THE_START = frozenset({"core.leadership_lost", "core.leadership_setup_failed", "core.step_down"})
-"""Rare events. Their count is shown from the start, because Prometheus only notices that a count has changed."""
+"""Rare events, which are exported even with a count of 0, because Prometheus only detects changes in a count."""
 _STEPS = {"token.create": ("token.create", "token.createAccessor", "token.store")}
 """Timings that have several names, because Vault measures several steps where Caveau has one. Alerts compare them."""
 _Sample = tuple[str, dict[str, str], float]
@@ -32,7 +32,7 @@ _UNUSABLE = re.compile(r"[^a-zA-Z0-9_:]")  # in a name: see "Metric names and la
 
 
 class Exposed(NamedTuple):
-    """The answer to a request for metrics."""
+    """The HTTP response to a metrics request."""
 
     status: int
     body: bytes
@@ -40,7 +40,10 @@ class Exposed(NamedTuple):
 
 
 async def expose(metrics: Metrics, config: TelemetryConfig, format: str, accept: str, now: float) -> Exposed:
-    """All metrics as JSON, unless ``format`` is "prometheus", or the client accepts the format of Prometheus."""
+    """Render all metrics as JSON, or as Prometheus text if ``format`` or the Accept header selects that.
+
+    The status is 400 for an unknown format, or if Prometheus is disabled.
+    """
     prometheus = format == "prometheus" or (not format and accept.startswith(_OPEN_METRICS))
     if format not in ("", "prometheus"):
         return Exposed(400, f'metric response format "{format[:64]}" unknown'.encode())
@@ -66,7 +69,7 @@ class _Timing(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Collected:
-    """All metrics, with their exported names. ``began``: the start of the interval, in seconds since the epoch."""
+    """A snapshot of all metrics under their exported names. ``started_at`` is the interval's start, as Unix time."""
 
     began: float
     gauges: list[tuple[str, dict[str, str], float]]  # name, labels, value
@@ -74,7 +77,7 @@ class Collected:
     timings: list[_Timing]
 
     def collect(self) -> Iterator[Any]:
-        """The metrics for the Prometheus library."""
+        """Return the metric families. This is the collector interface of ``prometheus_client``."""
         from prometheus_client.metrics_core import Metric
 
         families: dict[str, Metric] = {}
@@ -90,6 +93,7 @@ class Collected:
         return iter([families[name] for name in sorted(families)])
 
     def _series(self) -> Iterator[tuple[str, str, dict[str, str], list[_Sample]]]:
+        """Yield the Prometheus type, name, labels and samples of each time series."""
         for name, labels, value in self.gauges:
             yield "gauge", name, labels, [("", {}, value)]
         for name, labels, total, _ in self.counters:
@@ -97,52 +101,62 @@ class Collected:
         for timing in self.timings:
             recent = sorted(timing.recent)
             samples: list[_Sample] = [
-                ("", {"quantile": f"{share:g}"}, quantile(recent, share) * timing.scale) for share in QUANTILES
+                ("", {"quantile": f"{q:g}"}, quantile(recent, q) * timing.scale) for q in QUANTILES
             ]
             samples += ("_sum", {}, timing.total * timing.scale), ("_count", {}, float(timing.observed))
             yield "summary", timing.name, timing.labels, samples
 
 
-def collect(metrics: Metrics, naming: Naming, now: float, further: Iterable[Value] = ()) -> Collected:
-    """Covers the last complete interval, or the current one if there is none yet. ``further`` are additional gauges."""
-    whole = bool(metrics.turned)
+def collect(metrics: Metrics, naming: Naming, now: float, extra_gauges: Iterable[Value] = ()) -> Collected:
+    """Take a snapshot of the last complete interval, or of the current one if there is none yet.
+
+    ``extra_gauges`` are added to the registered gauges.
+    """
+    has_full_interval = bool(metrics.turned)
     return Collected(
-        began=((metrics.turned or now) - (INTERVAL if whole else 0)) // INTERVAL * INTERVAL,
+        began=((metrics.turned or now) - (INTERVAL if has_full_interval else 0)) // INTERVAL * INTERVAL,
         gauges=[
-            (*shown, value)
-            for key, value in (*metrics.all_gauges(), *further)
-            if (shown := naming.shown(key, gauge=True))
+            (*exported, value)
+            for key, value in (*metrics.all_gauges(), *extra_gauges)
+            if (exported := naming.shown(key, gauge=True))
         ],
         counters=[
-            (*shown, each.value, each.last if whole else each.current)
-            for each in metrics.all_counters()
-            if (shown := naming.shown(each.key))
+            (*exported, counter.value, counter.last if has_full_interval else counter.current)
+            for counter in metrics.all_counters()
+            if (exported := naming.shown(counter.key))
         ],
         timings=[
-            _Timing(*shown, each.scale, each.count, each.total, each.last if whole else each.current, each.lately)
-            for each in metrics.all_timings()
-            if each.count or each.key.name in _SINCE_THE_START
-            for name in _STEPS.get(each.key.name, (each.key.name,))
-            if (shown := naming.shown(each.key._replace(name=name)))
+            _Timing(
+                *exported,
+                timing.scale,
+                timing.count,
+                timing.total,
+                timing.last if has_full_interval else timing.current,
+                timing.lately,
+            )
+            for timing in metrics.all_timings()
+            if timing.count or timing.key.name in _SINCE_THE_START
+            for name in _STEPS.get(timing.key.name, (timing.key.name,))
+            if (exported := naming.shown(timing.key._replace(name=name)))
         ],
     )
 
 
 def as_json(collected: Collected) -> dict[str, Any]:
-    """The format of go-metrics: all gauges, but only those counters and timings that changed in the interval."""
+    """Format a snapshot like go-metrics: all gauges, but only the counters and timings that changed in the interval."""
     return {
         "Timestamp": datetime.fromtimestamp(collected.began, UTC).strftime("%Y-%m-%d %H:%M:%S +0000 UTC"),
         "Gauges": _sorted({"Name": name, "Value": value, "Labels": labels} for name, labels, value in collected.gauges),
         "Points": [],
         "Counters": _sorted(
-            _aggregate(name, labels, _increments(lately), 1.0)
-            for name, labels, _, lately in collected.counters
-            if lately
+            _aggregate(name, labels, _increments(increase), 1.0)
+            for name, labels, _, increase in collected.counters
+            if increase
         ),
         "Samples": _sorted(
-            _aggregate(each.name, each.labels, each.summary, each.scale)
-            for each in collected.timings
-            if each.summary.count
+            _aggregate(timing.name, timing.labels, timing.summary, timing.scale)
+            for timing in collected.timings
+            if timing.summary.count
         ),
     }
 
@@ -151,13 +165,14 @@ def _sorted(rows: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(rows, key=lambda row: (row["Name"], sorted(row["Labels"].items())))
 
 
-def _increments(grown: float) -> Summary:
-    """For the growth of a counter. Assumes increments of 1, which is mostly true."""
-    count = max(1, round(grown))
-    return Summary(count, grown, grown / count, grown / count)
+def _increments(increase: float) -> Summary:
+    """Summarize a counter's increase as if it consisted of increments of 1, which is mostly true."""
+    count = max(1, round(increase))
+    return Summary(count, increase, increase / count, increase / count)
 
 
 def _aggregate(name: str, labels: dict[str, str], summary: Summary, scale: float) -> dict[str, Any]:
+    """Format a summary as a go-metrics aggregate, with its values multiplied by ``scale``."""
     return {
         "Name": name,
         "Count": summary.count,
@@ -172,7 +187,9 @@ def _aggregate(name: str, labels: dict[str, str], summary: Summary, scale: float
 
 
 def as_prometheus(collected: Collected) -> bytes:
-    """The text format, version 0.0.4. It begins with the library's own metrics of the process. Reads files."""
+    """Format a snapshot as Prometheus text (version 0.0.4), after the library's own process metrics. This reads
+    files.
+    """
     from prometheus_client import GCCollector, PlatformCollector, ProcessCollector, generate_latest
     from prometheus_client.registry import CollectorRegistry
 
@@ -184,7 +201,7 @@ def as_prometheus(collected: Collected) -> bytes:
 
 
 class Naming:
-    """The naming rules of one configuration."""
+    """Applies the telemetry configuration's prefix, host name and filter settings to metric names."""
 
     def __init__(self, config: TelemetryConfig, hostname: str) -> None:
         self._prefix = f"{config.metrics_prefix}." if config.metrics_prefix else ""
@@ -194,14 +211,14 @@ class Naming:
         self._filters = sorted(config.prefix_filter, key=lambda rule: -len(rule))
 
     def shown(self, key: Key, *, gauge: bool = False) -> tuple[str, dict[str, str]] | None:
-        """Name and labels, or None if the filter excludes the metric."""
+        """Return a metric's exported name and labels, or None if the filter excludes it."""
         plain = self._prefix + key.name
         if not self._passes(plain):
             return None
         return (self._gauge_prefix + key.name if gauge else plain), dict(key.labels) | self._host
 
     def _passes(self, name: str) -> bool:
-        """The longest matching prefix decides."""
+        """Return whether ``prefix_filter`` allows a metric. The longest matching prefix wins."""
         for rule in self._filters:
             if name.startswith(rule[1:]):
                 return rule[0] == "+"
@@ -210,5 +227,6 @@ class Naming:
 
 @lru_cache(4096)
 def prometheus_name(dotted: str) -> str:
+    """Convert a dotted name to a valid Prometheus metric or label name."""
     name = _UNUSABLE.sub("_", dotted)
     return f"_{name}" if name[:1].isdigit() else name

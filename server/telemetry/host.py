@@ -24,7 +24,7 @@ _MEMORY = (
 
 
 def describe() -> dict[str, Any]:
-    """CPUs, their times, disks, the host and its memory. This reads files, so do not call it on the event loop."""
+    """Describe the host, its CPUs, disks and memory. This reads files, so do not call it on the event loop."""
     return {"cpu": _cpus(), "cpu_times": _cpu_times(), "disk": _disks(), "host": _host(), "memory": _memory()}
 
 
@@ -32,9 +32,9 @@ def _cpus() -> list[dict[str, Any]]:
     cpus = []
     text = _of_linux("/proc/cpuinfo").strip()
     for number, block in enumerate(text.split("\n\n") if text else [""] * (psutil.cpu_count() or 1)):
-        facts = {key.strip(): value.strip() for key, _, value in (line.partition(":") for line in block.splitlines())}
+        cpuinfo = {key.strip(): value.strip() for key, _, value in (line.partition(":") for line in block.splitlines())}
         cpu: dict[str, Any] = {"cpu": number, "cores": 1}
-        cpu |= {ours: facts.get(theirs, "") for theirs, ours in _CPU_KEYS.items()}
+        cpu |= {api_key: cpuinfo.get(cpuinfo_key, "") for cpuinfo_key, api_key in _CPU_KEYS.items()}
         cpu["stepping"], cpu["cacheSize"] = _int(cpu["stepping"]), _int(cpu["cacheSize"])
         cpu["mhz"] = float(cpu["mhz"] or 0)
         cpu["flags"] = cpu["flags"].split()
@@ -43,7 +43,7 @@ def _cpus() -> list[dict[str, Any]]:
 
 
 def _of_linux(path: str) -> str:
-    """The content of a file that other systems do not have: empty there."""
+    """Read a Linux-specific file, or return an empty string if it is unavailable."""
     try:
         return Path(path).read_text()
     except OSError:
@@ -51,6 +51,7 @@ def _of_linux(path: str) -> str:
 
 
 def _int(text: str) -> int:
+    """Parse the leading integer of a value such as ``512 KB``, or return 0 if there is none."""
     digits = text.split()[0] if text.split() else ""
     return int(digits) if digits.isdigit() else 0
 
@@ -112,10 +113,10 @@ def _host() -> dict[str, Any]:
 
 
 def _memory() -> dict[str, Any]:
-    facts = {}
+    meminfo = {}
     for line in _of_linux("/proc/meminfo").splitlines():
         name, _, value = line.partition(":")
-        facts[name] = _int(value) * (1024 if value.endswith("kB") else 1)
+        meminfo[name] = _int(value) * (1024 if value.endswith("kB") else 1)
     memory = psutil.virtual_memory()
     return {
         "total": memory.total,
@@ -125,6 +126,6 @@ def _memory() -> dict[str, Any]:
         "free": memory.free,
         "laundry": 0,
         "wired": getattr(memory, "wired", 0),  # macOS
-        "shared": facts.get("Shmem", 0),
-        **{name.replace("_", "").lower(): facts.get(name, 0) for name in _MEMORY},
+        "shared": meminfo.get("Shmem", 0),
+        **{name.replace("_", "").lower(): meminfo.get(name, 0) for name in _MEMORY},
     }

@@ -12,11 +12,11 @@ from ..logs import log_levels
 
 _WAITING = 1024
 """Maximum number of buffered lines. A client that falls further behind is disconnected."""
-_BREATH = 1.0  # seconds between checks whether the client is still connected
+_BREATH = 1.0  # how often to check that the client is still connected
 
 
 class Monitor(logging.Handler):
-    """Serves one client. Log lines can come from any thread; ``lines`` runs on the event loop."""
+    """A log handler that buffers lines for one client. Any thread may log; ``lines`` runs on the event loop."""
 
     def __init__(self, level: int, formatter: logging.Formatter) -> None:
         super().__init__(level)
@@ -41,7 +41,9 @@ class Monitor(logging.Handler):
             self.overrun = True
 
     async def lines(self, ended: Callable[[], bool]) -> AsyncIterator[bytes]:
-        """Yield new lines until ``ended`` returns True or the client is too slow; about every second, an empty one."""
+        """Yield new log lines until ``ended`` returns True or the client falls behind. While idle, yield b"" every
+        second.
+        """
         root = logging.getLogger()
         root.addHandler(self)
         log_levels.watch(self.level)

@@ -19,31 +19,31 @@ _NANOSECONDS = 1e9
 
 @contextmanager
 def collections_measured(metrics: Metrics) -> Iterator[None]:
-    """Measure garbage collections."""
-    pauses, began = metrics.timing("runtime.gc_pause_ns", _NANOSECONDS), 0.0
+    """Record the duration of each garbage collection in ``runtime.gc_pause_ns`` while the block runs."""
+    pauses, started_at = metrics.timing("runtime.gc_pause_ns", _NANOSECONDS), 0.0
 
-    def note(phase: str, _: dict[str, int]) -> None:
-        nonlocal began
+    def on_gc(phase: str, _: dict[str, int]) -> None:
+        nonlocal started_at
         if phase == "start":
-            began = perf_counter()
-        elif began:
-            pauses.observe(perf_counter() - began)
+            started_at = perf_counter()
+        elif started_at:
+            pauses.observe(perf_counter() - started_at)
 
-    gc.callbacks.append(note)
+    gc.callbacks.append(on_gc)
     try:
         yield
     finally:
-        gc.callbacks.remove(note)
+        gc.callbacks.remove(on_gc)
 
 
 def register(metrics: Metrics) -> None:
-    """Registers the metrics that are available without reading files."""
+    """Register the runtime gauges that are available without reading files."""
     pauses = metrics.timing("runtime.gc_pause_ns", _NANOSECONDS)
 
     def read() -> Iterator[Value]:
         yield value("runtime.num_goroutines", len(asyncio.all_tasks()))  # the closest equivalent is tasks
         yield value("runtime.heap_objects", sys.getallocatedblocks())
-        yield value("runtime.total_gc_runs", sum(each["collections"] for each in gc.get_stats()))
+        yield value("runtime.total_gc_runs", sum(generation["collections"] for generation in gc.get_stats()))
         pauses.fold()
         yield value("runtime.total_gc_pause_ns", pauses.total * _NANOSECONDS)
 
@@ -51,7 +51,9 @@ def register(metrics: Metrics) -> None:
 
 
 def memory() -> list[Value]:
-    """Resident memory and address space in bytes, or nothing if the system does not report them. Reads a file."""
+    """Return the gauges for resident memory and address space in bytes, if the system reports them. This reads a
+    file.
+    """
     try:
         pages, resident = _STATM.read_text().split()[:2]
     except OSError:

@@ -24,12 +24,15 @@ if TYPE_CHECKING:
     from ..config import ServerConfig
     from ..mounts.mounts import Mount
 
-_SECONDS = 3  # timeout for sending a batch; shutting down waits for the last one
+_SECONDS = 3  # shutdown waits for the last batch
 _PATH = "/v1/traces"  # OTLP specification, "OTLP/HTTP Request"
 
 
 def tracing(config: ServerConfig) -> Tracing | None:
-    """Returns None if no ``otlp_endpoint`` is configured. Raises ConfigError and MissingExtra."""
+    """Set up the OTLP exporter, or return None if no ``otlp_endpoint`` is configured.
+
+    Raises MissingExtra if the OpenTelemetry packages are not installed.
+    """
     endpoint = config.telemetry.otlp_endpoint
     if not endpoint:
         return None
@@ -54,12 +57,13 @@ class Tracing:
         self._tracer = provider.get_tracer("caveau", __version__)
         self._propagator = TraceContextTextMapPropagator()
 
-    def begin(self, id_: str, operation: str, headers: Mapping[str, str]) -> RequestSpan:
+    def begin(self, request_id: str, operation: str, headers: Mapping[str, str]) -> RequestSpan:
+        """Start the span of a request, continuing the client's trace if the headers have one."""
         from opentelemetry.trace import SpanKind
 
         carrier = {name: headers[name] for name in ("traceparent", "tracestate") if name in headers}
         context = self._propagator.extract(carrier)
-        attributes = {"caveau.request_id": id_, "caveau.operation": operation}
+        attributes = {"caveau.request_id": request_id, "caveau.operation": operation}
         span = self._tracer.start_span(operation, context, SpanKind.SERVER, attributes)
         return RequestSpan(self._tracer, span)
 
@@ -78,19 +82,20 @@ class RequestSpan:
         self._span = span
         self._stepped = perf_counter()
 
-    def handled(self, mount: Mount, route: Route, began: float) -> None:
-        """The engine has answered. ``began`` is a ``perf_counter`` value."""
+    def handled(self, mount: Mount, route: Route, started_at: float) -> None:
+        """Record that the engine has handled the request, starting at the ``perf_counter`` value ``started_at``."""
         self._span.update_name(f"{route.op} {mount.point}{route.template}")
         self._span.set_attribute("http.route", f"/v1/{mount.point}{route.template}")
         self._span.set_attribute("caveau.mount", mount.point)
         self._span.set_attribute("caveau.mount_type", mount.entry.type)
-        self._step(f"engine {mount.entry.type}", began)
+        self._step(f"engine {mount.entry.type}", started_at)
 
     def committed(self) -> None:
+        """Add a child span for the commit, which began when the previous step ended."""
         self._step("commit", self._stepped)
 
     def end(self, error: BaseException | None) -> None:
-        """``error`` is the error of the request, if any. Its text can contain secrets, so only its type is recorded."""
+        """End the span. Only the type of ``error`` is recorded, because its message can contain secrets."""
         from opentelemetry.trace import Status, StatusCode
 
         if error is not None:
@@ -99,9 +104,10 @@ class RequestSpan:
                 self._span.set_status(Status(StatusCode.ERROR))
         self._span.end()
 
-    def _step(self, name: str, began: float) -> None:
+    def _step(self, name: str, started_at: float) -> None:
+        """Add a finished child span, from the ``perf_counter`` value ``started_at`` until now."""
         from opentelemetry.trace import set_span_in_context
 
         now, self._stepped = time.time_ns(), perf_counter()
-        start = now - int((self._stepped - began) * 1e9)
+        start = now - int((self._stepped - started_at) * 1e9)
         self._tracer.start_span(name, set_span_in_context(self._span), start_time=start).end(now)

@@ -1,5 +1,5 @@
-"""The web page at ``/ui/``, for people who would rather look than type.
+"""The web UI at ``/ui/``.
 
-Its sources are in the folder ``ui/``. ``npm run build`` there writes ``static/``, which is part of the package, so
-nobody who installs Caveau needs Node.
+Its sources are in the directory ``ui/``. ``npm run build`` there writes ``static/``, which is part of the package, so
+installing Caveau does not require Node.
 """

@@ -1,4 +1,4 @@
-"""Serves the files of the page."""
+"""Serves the static files of the web UI."""
 
 from __future__ import annotations
 
@@ -29,28 +29,30 @@ class File(NamedTuple):
 
 @cache
 def _files() -> dict[str, tuple[File, File]]:
-    """All files, by name: as they are, and compressed. The names of all but the first page contain a hash, so browsers
-    can keep them."""
+    """Load all static files, by name, each uncompressed and gzipped.
+
+    All names except ``index.html`` contain a content hash, so browsers can cache those files indefinitely.
+    """
     files = {}
     for path in _FOLDER.iterdir():
-        kept = "no-cache" if path.name == _INDEX else "public, max-age=31536000, immutable"
+        cache_control = "no-cache" if path.name == _INDEX else "public, max-age=31536000, immutable"
         type_ = mimetypes.guess_type(path.name)[0] or "application/octet-stream"
         if type_.startswith("text/"):
             type_ += "; charset=utf-8"
-        headers = {"Content-Type": type_, "Cache-Control": kept, "Vary": "Accept-Encoding"}
+        headers = {"Content-Type": type_, "Cache-Control": cache_control, "Vary": "Accept-Encoding"}
         file = File(_HEADERS | headers, path.read_bytes())
         files[path.name] = file, file.compressed()
     return files
 
 
 def find(path: str, encodings: str = "") -> File | None:
-    """Return the file for a path below ``/ui/``. ``encodings``: the ``Accept-Encoding`` of the request. Reads the files
-    the first time, so do not call this on the event loop.
+    """Return the file for a path under ``/ui/``, gzipped if the Accept-Encoding value ``encodings`` allows it.
 
-    Paths without a file extension are places within the page, and so are all below ``/ui/vault/``: those of Vault's
-    page, and the address to which a login returns.
+    Paths without a file extension are client-side routes and get ``index.html``. So do all paths under ``/ui/vault/``,
+    which are those of Vault's UI and the login callback. The first call reads the files, so do not call this on the
+    event loop.
     """
     name = path.rpartition("/")[2]
-    found = _files().get(name if "." in name and not path.startswith("/ui/vault/") else _INDEX)
-    packed = "gzip" in encodings and "gzip;q=0" not in encodings
-    return found and found[packed]
+    variants = _files().get(name if "." in name and not path.startswith("/ui/vault/") else _INDEX)
+    use_gzip = "gzip" in encodings and "gzip;q=0" not in encodings
+    return variants and variants[use_gzip]

@@ -1,4 +1,4 @@
-"""Reads stored entries in a worker. The server sends them as ciphertext over a stream, in the order of the requests."""
+"""Storage reads for workers. The server returns entries as ciphertext over a stream, in the order of the requests."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from ...framework.errors import CaveauError, NeedsLeader, StoreError
 from ...framework.storage import Batch
 from ...storage.store import Store
 
-LONGEST_LINE: Final = 1 << 20  # bytes of a request
-_NOTHING, _FOUND, _FAILED = b"-", b"+", b"!"  # first byte of an answer; its length follows in 4 bytes
+LONGEST_LINE: Final = 1 << 20
+_NOTHING, _FOUND, _FAILED = b"-", b"+", b"!"  # first byte of a response; a 4-byte length follows
 
 
 class Entries:
-    """A read-only ``Physical``."""
+    """A read-only ``Physical`` backend that sends its reads to the server process. Writes raise NeedsLeader."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -42,59 +42,63 @@ class Entries:
         raise NeedsLeader
 
     async def current(self) -> bool:
-        """Whether the server knows everything that any node of its cluster acknowledged before the call."""
+        """Return whether the server has every write that any node of its cluster acknowledged before this call."""
         return await self._ask("current") is not None
 
-    def _ask(self, *question: Any) -> Awaitable[bytes | None]:
-        answer: asyncio.Future[bytes | None] = asyncio.get_running_loop().create_future()
+    def _ask(self, *request: Any) -> Awaitable[bytes | None]:
+        """Send a request to the server, and return a future for its response. Raises StoreError if it has
+        disconnected.
+        """
+        future: asyncio.Future[bytes | None] = asyncio.get_running_loop().create_future()
         if self._hearing.done():
             raise StoreError("the server does not answer its worker")
-        self._asked.append(answer)
-        self._writer.write(orjson.dumps(question) + b"\n")
-        return answer
+        self._asked.append(future)
+        self._writer.write(orjson.dumps(request) + b"\n")
+        return future
 
     async def _hear(self) -> None:
+        """Match responses to pending requests in order. When the connection closes, fail those that remain."""
         try:
             while True:
-                head = await self._reader.readexactly(5)
-                text = await self._reader.readexactly(int.from_bytes(head[1:], "big"))
-                answer = self._asked.popleft()
-                if answer.done():  # the caller was cancelled
+                header = await self._reader.readexactly(5)
+                payload = await self._reader.readexactly(int.from_bytes(header[1:], "big"))
+                future = self._asked.popleft()
+                if future.done():  # the caller was cancelled
                     continue
-                if head[:1] == _FAILED:
-                    answer.set_exception(StoreError(text.decode()))
+                if header[:1] == _FAILED:
+                    future.set_exception(StoreError(payload.decode()))
                 else:
-                    answer.set_result(text if head[:1] == _FOUND else None)
+                    future.set_result(payload if header[:1] == _FOUND else None)
         except (EOFError, OSError):
             return
-        except asyncio.CancelledError:  # this worker ends, and so does whoever is waiting
+        except asyncio.CancelledError:  # this worker is exiting, and so are the callers
             self._asked.clear()
             raise
         finally:
-            for answer in self._asked:
-                if not answer.done():
-                    answer.set_exception(StoreError("the server does not answer its worker"))
+            for future in self._asked:
+                if not future.done():
+                    future.set_exception(StoreError("the server does not answer its worker"))
 
 
 async def answer(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, store: Store, current: Callable[[], Awaitable[bool]]
 ) -> None:
-    """The server's part: answer one worker from ``store`` until it disconnects."""
+    """Serve one worker's storage requests from ``store`` until it disconnects. This runs in the server process."""
     try:
         while line := await reader.readline():
-            what, *asked = orjson.loads(line)
-            found: bytes | None
+            operation, *arguments = orjson.loads(line)
+            payload: bytes | None
             try:
-                if what == "get":
-                    found = await store.stored(*asked)
-                elif what == "list":
-                    found = orjson.dumps(await store.list(*asked))
+                if operation == "get":
+                    payload = await store.stored(*arguments)
+                elif operation == "list":
+                    payload = orjson.dumps(await store.list(*arguments))
                 else:
-                    found = b"" if await current() else None
-                kind = _NOTHING if found is None else _FOUND
+                    payload = b"" if await current() else None
+                kind = _NOTHING if payload is None else _FOUND
             except CaveauError as error:
-                kind, found = _FAILED, str(error).encode()
-            writer.write(kind + len(found or b"").to_bytes(4, "big") + (found or b""))
+                kind, payload = _FAILED, str(error).encode()
+            writer.write(kind + len(payload or b"").to_bytes(4, "big") + (payload or b""))
             await writer.drain()
     except OSError:
         return

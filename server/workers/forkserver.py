@@ -1,7 +1,7 @@
-"""The process from which worker processes are forked.
+"""The fork server, from which worker processes are forked.
 
-It is forked from the server before that has threads or an event loop, which cannot be copied by a fork, but after all
-modules are loaded. So all workers share this memory, and start within milliseconds.
+It is forked from the server after all modules are loaded, but before there are threads or an event loop, which do not
+survive a fork. All workers therefore share that memory, and start within milliseconds.
 """
 
 from __future__ import annotations
@@ -17,44 +17,47 @@ from .shared_changes import SharedChanges
 
 
 def start(config: ServerConfig, changes: SharedChanges) -> socket.socket:
-    """Start the process, before anything else. Returns the socket for ``fork``; closing it ends the process."""
+    """Start the fork server, before any thread exists. Returns the socket for ``fork``; closing it stops the fork
+    server.
+    """
     from . import worker  # noqa: F401
 
     gc.collect()
     gc.freeze()
-    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    parent_socket, child_socket = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     if os.fork():
-        theirs.close()
-        return ours
-    ours.close()
+        child_socket.close()
+        return parent_socket
+    parent_socket.close()
     try:
-        _wait(theirs, config, changes)
+        _wait(child_socket, config, changes)
     finally:
         os._exit(1)
 
 
-def fork(orders: socket.socket, number: int, control: socket.socket, entries: socket.socket) -> None:
-    """Start a worker with its ends of two socket pairs."""
-    socket.send_fds(orders, [str(number).encode()], [control.fileno(), entries.fileno()])
+def fork(command_socket: socket.socket, number: int, control: socket.socket, entries: socket.socket) -> None:
+    """Have the fork server start worker ``number``, passing it the worker's ends of the two socket pairs."""
+    socket.send_fds(command_socket, [str(number).encode()], [control.fileno(), entries.fileno()])
 
 
-def _wait(orders: socket.socket, config: ServerConfig, changes: SharedChanges) -> NoReturn:
-    # they reach the whole process group, but the server decides
+def _wait(command_socket: socket.socket, config: ServerConfig, changes: SharedChanges) -> NoReturn:
+    """Fork a worker for each command received, and exit when the server closes the socket."""
+    # These signals reach the whole process group, but only the server may act on them.
     for ignored in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(ignored, signal.SIG_IGN)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the server detects the end of a worker by its sockets
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the server detects a worker's exit through its sockets
     from .worker import run
 
     while True:
-        number, files, _, _ = socket.recv_fds(orders, 16, 2)
+        number, files, _, _ = socket.recv_fds(command_socket, 16, 2)
         if not number:
             os._exit(0)
         if not os.fork():
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            orders.close()
+            command_socket.close()
             try:
-                run(config, changes, int(number), *(socket.socket(fileno=each) for each in files))
+                run(config, changes, int(number), *(socket.socket(fileno=fd) for fd in files))
             finally:
                 os._exit(0)
-        for each in files:
-            os.close(each)
+        for fd in files:
+            os.close(fd)

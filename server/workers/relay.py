@@ -1,7 +1,7 @@
-"""Audit entries of requests that a worker answers. It formats them, and the server's audit device records them.
+"""Relays the audit entries that a worker formats to the server, whose audit devices record them.
 
-There is a connection for each device. The worker sends a group of entries, and the server answers with an error, or
-with an empty message when they are recorded. Only then does the worker send the next group.
+There is one connection per device. The worker sends a group of entries, and the server responds with an error message,
+or with an empty message once they are recorded. Only then does the worker send the next group.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from typing import Final, cast
 
 from ..audit.device import Device
 
-_HEAD: Final = 4  # bytes with the length of a message
+_HEAD: Final = 4
 
 
 class _End(asyncio.Protocol):
-    """One end of the connection."""
+    """One end of a connection that carries length-prefixed messages, one at a time."""
 
     _transport: asyncio.Transport
 
@@ -37,17 +37,20 @@ class _End(asyncio.Protocol):
         raise NotImplementedError
 
     def _tell(self, message: bytes) -> None:
-        if not self._transport.is_closing():  # else the other process has ended
+        if not self._transport.is_closing():  # otherwise the other process has exited
             self._transport.write(len(message).to_bytes(_HEAD, "big") + message)
 
 
 class Relay(_End, Device):
-    """The worker's end: an audit ``Device`` that forwards to one of the server's."""
+    """The worker's end: an audit ``Device`` that forwards entries to one of the server's devices."""
 
     _recorded: Callable[[str], None]
 
-    def send(self, entries: Sequence[bytes], recorded: Callable[[str], None]) -> None:
-        self._recorded = recorded
+    def send(self, entries: Sequence[bytes], on_written: Callable[[str], None]) -> None:
+        """Send entries to the server. ``on_written`` is later called with the error message, or an empty string on
+        success.
+        """
+        self._recorded = on_written
         self._tell(b"".join(entries))
 
     def _hear(self, message: bytes) -> None:
@@ -61,10 +64,10 @@ class Relay(_End, Device):
 
 
 class Recorder(_End):
-    """The server's end."""
+    """The server's end, which passes a worker's entries to an audit device and reports the result."""
 
     def __init__(self, record: Callable[[bytes, Callable[[str], None]], None]) -> None:
-        """``record`` gets entries, and what to call with the error or an empty string."""
+        """``record`` receives the entries, and a callback for the error message (empty on success)."""
         super().__init__()
         self._record = record
 

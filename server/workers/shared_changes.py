@@ -1,4 +1,4 @@
-"""Memory that all processes of a server share: a log of changed keys, and a few numbers."""
+"""Memory shared by all processes of a server: a ring buffer of changed keys, and a few counters."""
 
 from __future__ import annotations
 
@@ -10,24 +10,26 @@ from zlib import crc32
 import orjson
 
 _NUMBERS = mmap.PAGESIZE
-_END, _TERM, _ALONE, _WORKERS = range(4)  # indexes of the numbers
-_ROOM = 1 << 20  # bytes for the changed keys
+_END, _TERM, _ALONE, _WORKERS = range(4)  # indexes into the counters
+_ROOM = 1 << 20
 _RECORD = struct.Struct("=II")  # CRC-32 and length of the keys, which follow as JSON
 _LONGEST = _ROOM >> 4
 
 
 class SharedChanges:
-    """The server records changes here before it tells any client that they are stored. So a worker that has read all
-    records knows everything that a client can know.
+    """A ring buffer of changed storage keys, which the server writes and the workers read.
 
-    A record that a worker reads can be incomplete, since processors reorder writes, or be overwritten at the same time.
-    Checksums and positions show this. Positions are bytes since the beginning.
+    The server records a change before it acknowledges it to any client, so a worker that has read all records knows
+    everything that a client can know.
+
+    A record that a worker reads may be incomplete, because CPUs reorder writes, or may be overwritten concurrently.
+    Checksums and positions detect this. A position is the number of bytes written since the start.
     """
 
     __slots__ = ("_notes", "_numbers")
 
     def __init__(self) -> None:
-        """Must be created before the processes."""
+        """Allocate the shared memory. This must happen before the processes are forked."""
         memory = memoryview(mmap.mmap(-1, _NUMBERS + _ROOM))
         self._numbers = memory[:_NUMBERS].cast("Q")
         self._notes = memory[_NUMBERS:]
@@ -35,7 +37,7 @@ class SharedChanges:
     # Changes
 
     def note(self, keys: Iterable[str] | None) -> None:
-        """Record that these keys have changed (None: any key can have changed)."""
+        """Record that ``keys`` have changed. None means that any key may have changed."""
         text = orjson.dumps(None if keys is None else [*keys])
         if len(text) > _LONGEST:
             text = b"null"
@@ -53,7 +55,10 @@ class SharedChanges:
         return self._numbers[_END]
 
     def read(self, position: int) -> tuple[int, Collection[str] | None]:
-        """The position after the last readable record, and the keys changed since ``position`` (None: all)."""
+        """Return the position after the last readable record, and the keys changed since ``position``.
+
+        The keys are None if any key may have changed, for example because unread records were overwritten.
+        """
         end = self._numbers[_END]
         start, size = position % _ROOM, end - position
         text = bytes(self._notes[start : start + size])
@@ -61,23 +66,23 @@ class SharedChanges:
         if self._numbers[_END] - position > _ROOM:
             return end, None
         changed: set[str] = set()
-        at, everything = 0, False
-        while at < size:
-            checksum, length = _RECORD.unpack_from(text, at)
-            keys = text[at + _RECORD.size : at + _RECORD.size + length]
+        offset, all_changed = 0, False
+        while offset < size:
+            checksum, length = _RECORD.unpack_from(text, offset)
+            keys = text[offset + _RECORD.size : offset + _RECORD.size + length]
             if not keys or crc32(keys) != checksum:
                 break
-            at += _RECORD.size + length
-            found = orjson.loads(keys)
-            everything = everything or found is None
-            changed.update(found or ())
-        return position + at, None if everything else changed
+            offset += _RECORD.size + length
+            record_keys = orjson.loads(keys)
+            all_changed = all_changed or record_keys is None
+            changed.update(record_keys or ())
+        return position + offset, None if all_changed else changed
 
-    # Numbers
+    # Counters
 
     @property
     def term(self) -> int:
-        """Only workers that were started in this term may answer."""
+        """The current generation of workers. Only those started in it may handle requests."""
         return self._numbers[_TERM]
 
     @term.setter
@@ -86,7 +91,7 @@ class SharedChanges:
 
     @property
     def alone(self) -> bool:
-        """Whether no other node of a cluster could have taken over without this server knowing it."""
+        """Whether no other node could have become active without this server knowing."""
         return bool(self._numbers[_ALONE])
 
     @alone.setter
@@ -94,10 +99,11 @@ class SharedChanges:
         self._numbers[_ALONE] = alone
 
     def ended(self, worker: int) -> int:
-        """How many of the connections that a worker got are closed."""
+        """Return how many of the connections given to a worker have been closed."""
         return self._numbers[_WORKERS + worker]
 
     def end_one(self, worker: int) -> None:
+        """Count one closed connection of a worker."""
         self._numbers[_WORKERS + worker] += 1
 
 

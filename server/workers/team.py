@@ -1,4 +1,4 @@
-"""Manages the worker processes in the server."""
+"""Manages the pool of worker processes, from the server process."""
 
 from __future__ import annotations
 
@@ -33,29 +33,29 @@ from .shared_changes import MOST_WORKERS, SharedChanges
 from .upstream import messages
 
 _log = logging.getLogger(__name__)
-_BEGIN_SECONDS = 0.1  # delay for a server that was just initialized, which is sealed again immediately
+_BEGIN_SECONDS = 0.1  # a server that was just initialized is sealed again immediately
 _AGAIN_SECONDS = 1.0
-_PASSED_ON = 1 << 16  # maximum number of connections for forwarded requests
+_PASSED_ON = 1 << 16
 
 
 class Workers(Events):
-    """All worker processes. They only exist while the server is active."""
+    """The pool of worker processes. They run only while the server is active."""
 
     def __init__(self, config: ServerConfig) -> None:
-        """Must be created before the process has threads."""
+        """Start the fork server. This must happen before the process has threads."""
         self._count = min(config.worker_processes, MOST_WORKERS)
         self._changes = SharedChanges()
         self._orders = forkserver.start(config, self._changes)
         self._listeners: Sequence[Listener] = ()
-        self._ways: list[Server] = []  # by listener
+        self._ways: list[Server] = []  # one per listener, for forwarded requests
         self._team: dict[int, _Worker] = {}
-        self._retired: list[_Worker] = []  # they still answer their clients
+        self._retired: list[_Worker] = []  # still serving their remaining connections
         self._namespaces: Namespaces | None = None  # set while the server is active
         self._core: Core
         self._tasks = tasks.Group()
 
     def join(self, core: Core) -> None:
-        """Let workers answer requests to the listeners of ``core`` whenever it is active."""
+        """Attach the pool to ``core``, so that workers take connections from its listeners whenever it is active."""
         self._core, self._listeners = core, core.listeners
         for number, listener in enumerate(core.listeners):
             self._ways.append(Server(*self._forwarded(listener), _PASSED_ON))
@@ -66,7 +66,7 @@ class Workers(Events):
             core.raft.engine.subscribe(self)
 
     def _forwarded(self, listener: Listener) -> tuple[Handler, ListenerConfig]:
-        """The handler and the settings for requests to ``listener`` that workers forward."""
+        """Return the handler and the configuration for the requests to ``listener`` that workers forward."""
         from ..edge.edge import Edge
 
         config = behind(listener.config)
@@ -82,7 +82,7 @@ class Workers(Events):
             self._retire()
 
     def begin(self, namespaces: Namespaces) -> None:
-        """Start the workers, since the server has become active with these namespaces."""
+        """Start a new generation of workers, because the server has become active with these namespaces."""
         self._retire()
         self._namespaces = namespaces
         namespaces.store.on_change = namespaces.barrier.on_change = self._changes.note
@@ -91,20 +91,22 @@ class Workers(Events):
 
     def renew(self) -> None:
         """Replace all workers after a change of settings or certificates."""
-        for way, listener in zip(self._ways, self._listeners, strict=True):
-            way.use(*self._forwarded(listener))
+        for server, listener in zip(self._ways, self._listeners, strict=True):
+            server.use(*self._forwarded(listener))
         if self._namespaces is not None:
             self.begin(self._namespaces)
 
     def end(self) -> None:
-        """The server is being sealed: the workers finish their current requests, and end."""
+        """Make all workers finish their current requests and exit, because the server is being sealed."""
         self._retire()
         for worker in self._retired:
             worker.stop("end")
         self._retired.clear()
 
     def _retire(self) -> None:
-        """Let the workers forward all requests to this process until their clients have connected again."""
+        """Retire the current workers: they forward all requests to this process until their clients have
+        reconnected.
+        """
         self._changes.term += 1
         if self._namespaces is not None:
             self._namespaces.store.on_change = self._namespaces.barrier.on_change = None
@@ -116,15 +118,17 @@ class Workers(Events):
         self._team.clear()
 
     async def close(self, seconds: float) -> None:
-        """Stop the workers because the server stops. They have ``seconds`` to finish their current requests."""
-        team = [*self._team.values(), *self._retired]
+        """Stop the workers and the fork server at shutdown. Workers get ``seconds`` to finish their current
+        requests.
+        """
+        workers = [*self._team.values(), *self._retired]
         self.end()
         log_levels.on_change.remove(self._log_as)
-        if team:
-            await asyncio.wait([worker.gone for worker in team], timeout=seconds)
+        if workers:
+            await asyncio.wait([worker.gone for worker in workers], timeout=seconds)
         self._orders.close()
 
-    # Events of the Raft log
+    # Raft events
 
     def on_follower(self, term: int, leader: Member | None) -> None:
         self._retire()
@@ -135,14 +139,18 @@ class Workers(Events):
     def on_configuration_change(self, configuration: Configuration) -> None:
         self._changes.alone = len(configuration.voters) == 1
 
-    # Operation
+    # Worker management
 
     def _take(self, listener: int, connection: socket.socket) -> bool:
-        """Give a connection to the worker with the fewest, if it has fewer than this process. Returns if it did."""
-        here = sum(each.connections for each in self._listeners)
+        """Hand a connection to the least loaded worker, if it has fewer than this process. Returns whether it did."""
+        local_connections = sum(served.connections for served in self._listeners)
         ready = [worker for worker in self._team.values() if worker.ready]
-        chosen = min(ready, key=attrgetter("connections"), default=None)
-        return chosen is not None and chosen.connections < here and chosen.give(listener, connection)
+        least_loaded = min(ready, key=attrgetter("connections"), default=None)
+        return (
+            least_loaded is not None
+            and least_loaded.connections < local_connections
+            and least_loaded.give(listener, connection)
+        )
 
     def _fill(self, namespaces: Namespaces | None) -> None:
         """Start the workers that are missing, unless the server is no longer active with these namespaces."""
@@ -152,12 +160,13 @@ class Workers(Events):
                     self._start(number, namespaces)
 
     def _start(self, number: int, namespaces: Namespaces) -> None:
+        """Fork worker ``number``, and send it the current settings, log levels and root key."""
         core = self._core
-        control, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        stream, other = socket.socketpair()
-        with theirs, other:
+        control, worker_control = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        stream, worker_stream = socket.socketpair()
+        with worker_control, worker_stream:
             try:
-                forkserver.fork(self._orders, number, theirs, other)
+                forkserver.fork(self._orders, number, worker_control, worker_stream)
             except OSError:
                 control.close()
                 stream.close()
@@ -165,8 +174,8 @@ class Workers(Events):
                 return
         hello = {
             "log_levels": log_levels.current(),
-            "listeners": [reloaded_settings(each.config) for each in self._listeners],
-            # by default, the address contains the port, which may be chosen after the start of the process
+            "listeners": [reloaded_settings(listener.config) for listener in self._listeners],
+            # The default address contains the port, which may have been chosen after the fork server started.
             "settings": reloaded_settings(core.config) | {"api_addr": core.config.api_addr},
             "node": core.role.node,
             "position": self._changes.end,
@@ -177,10 +186,12 @@ class Workers(Events):
         self._tasks.begin(self._serve(stream, hello, namespaces))
 
     def _log_as(self, levels: log_levels.Levels) -> None:
+        """Send new log levels to all workers."""
         for worker in self._team.values():
             worker.tell("levels", levels)
 
     async def _serve(self, stream: socket.socket, hello: dict[str, Any], namespaces: Namespaces) -> None:
+        """Send a new worker its initial state, then serve its storage reads until it disconnects."""
         reader, writer = await asyncio.open_unix_connection(sock=stream, limit=LONGEST_LINE)
         writer.write(orjson.dumps(hello, default=as_json) + b"\n")
         await answer(reader, writer, namespaces.store, self._core.role.is_current)
@@ -204,13 +215,15 @@ class Workers(Events):
             case ["counts", counts]:
                 for name, labels, amount in counts:
                     self._core.metrics.count(name, amount, **dict(labels))
-            case ["answered", counted] if self._core.anomalies is not None:
-                self._core.anomalies.add((Access(*access), count) for access, count in counted)
+            case ["answered", access_counts] if self._core.anomalies is not None:
+                self._core.anomalies.add((Access(*access), count) for access, count in access_counts)
 
     def _accept(self, protocol: Callable[[], asyncio.BaseProtocol], file: int) -> None:
+        """Serve a socket that a worker passed as a file descriptor with ``protocol``."""
         self._tasks.begin(asyncio.get_running_loop().connect_accepted_socket(protocol, socket.socket(fileno=file)))
 
     def lost(self, worker: _Worker) -> None:
+        """Handle the unexpected exit of a worker by scheduling its replacement."""
         if self._team.get(worker.number) is worker:
             del self._team[worker.number]
             _log.error("worker process %d has ended unexpectedly; starting another one", worker.number)
@@ -218,14 +231,14 @@ class Workers(Events):
 
 
 class _Worker:
-    """A worker process. ``gone`` is done when it has ended."""
+    """The server's handle for one worker process. ``exited`` resolves when the process has exited."""
 
     def __init__(self, changes: SharedChanges, number: int, control: socket.socket, team: Workers) -> None:
         self.number = number
         self.ready = False
         self.gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._changes, self._control, self._team = changes, control, team
-        self._given = changes.ended(number)  # connections given to this process and those before it
+        self._given = changes.ended(number)  # connections given to this process and its predecessors
         self._ending = False
         self._loop = asyncio.get_running_loop()
         control.setblocking(False)
@@ -233,29 +246,33 @@ class _Worker:
 
     @property
     def connections(self) -> int:
+        """The number of client connections that the worker has open."""
         return self._given - self._changes.ended(self.number)
 
     def give(self, listener: int, connection: socket.socket) -> bool:
-        """Give it a client's connection. Returns False if it cannot be reached."""
-        given = self.tell("connection", listener, files=[connection.fileno()])
-        self._given += given
-        return given
+        """Pass a client connection to the worker. Returns False if the worker cannot be reached."""
+        sent = self.tell("connection", listener, files=[connection.fileno()])
+        self._given += sent
+        return sent
 
     def tell(self, *message: Any, files: Sequence[int] = ()) -> bool:
-        """Send a message with these file descriptors. Returns False if it cannot be reached."""
+        """Send a control message with file descriptors. Returns False if the worker cannot be reached."""
         try:
             socket.send_fds(self._control, [orjson.dumps(message)], files)
         except OSError:
             return False
         return True
 
-    def stop(self, how: Literal["retire", "end"]) -> None:
-        """Tell it to end: after the next answer on each connection (``retire``), or after its current requests."""
+    def stop(self, mode: Literal["retire", "end"]) -> None:
+        """Tell the worker to exit: after one more response per connection (``retire``), or after its current
+        requests.
+        """
         self._ending = True
-        if not self.gone.done() and not self.tell(how):
-            self._close()  # which ends it immediately
+        if not self.gone.done() and not self.tell(mode):
+            self._close()  # this makes it exit immediately
 
     def _hear(self) -> None:
+        """Process the pending messages on the control socket."""
         for message, file in messages(self._control):
             match message:
                 case ["ready", _] if self._ending:
@@ -269,6 +286,7 @@ class _Worker:
                     self._team.heard(message, file)
 
     def _close(self) -> None:
+        """Close the control socket and mark the worker as exited, notifying the pool if that was unexpected."""
         self._loop.remove_reader(self._control.fileno())
         self._control.close()
         if not self.gone.done():

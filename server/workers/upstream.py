@@ -1,11 +1,11 @@
 """The control socket between a worker and its server.
 
-A message is a JSON list that begins with its type. It can come with a file descriptor. Messages from the server:
+A message is a JSON list that starts with its type, and may carry a file descriptor. Messages from the server:
 
     connection LISTENER     the attached client connection now belongs to this worker
     levels LEVELS           new log levels (``log_levels``)
-    retire                  close each connection after its next answer, and then end
-    end                     finish the current requests and end
+    retire                  close each connection after its next response, then exit
+    end                     finish the current requests and exit
 
 Messages from the worker:
 
@@ -15,7 +15,8 @@ Messages from the worker:
     way LISTENER            the attached connection forwards requests to this listener
     log LEVEL NAME TEXT VALUES
     timings [[NAME, LABELS, SCALE, COUNT, TOTAL, LOW, HIGH, RECENT], ...]
-    answered [[ACCESS, COUNT], ...]   requests, for finding unusual ones
+    counts [[NAME, LABELS, AMOUNT], ...]
+    answered [[ACCESS, COUNT], ...]   completed requests, for anomaly detection
 """
 
 from __future__ import annotations
@@ -34,12 +35,14 @@ from ..logs import log_levels
 from .entries import Entries
 from .shared_changes import SharedChanges
 
-_LONGEST: Final = 60_000  # bytes of a message
+_LONGEST: Final = 60_000
 _KEEP_UP_SECONDS = 0.25
 
 
 def messages(control: socket.socket) -> Iterator[tuple[list[Any], int]]:
-    """New messages from the other process, each with its file descriptor (-1: none); an empty one when it has ended."""
+    """Yield the pending messages, each with its file descriptor or -1. An empty message means that the peer has
+    exited.
+    """
     while True:
         try:
             text, files, _, _ = socket.recv_fds(control, _LONGEST, 1)
@@ -53,12 +56,12 @@ def messages(control: socket.socket) -> Iterator[tuple[list[Any], int]]:
 
 
 class Upstream:
-    """The server from a worker's point of view."""
+    """A worker's connection to the server process: the control socket, the shared change log and storage reads."""
 
     def __init__(
         self, control: socket.socket, changes: SharedChanges, entries: Entries, term: int, position: int
     ) -> None:
-        """``position`` is the position in ``changes`` from which to read changes."""
+        """``position`` is the offset in ``changes`` at which to start reading."""
         self._control, self.changes, self.entries = control, changes, entries
         self._term, self._position = term, position
         self.changed: Callable[[Collection[str] | None], None]
@@ -68,10 +71,12 @@ class Upstream:
         control.setblocking(False)
 
     def listen(self) -> None:
+        """Start processing control messages and polling the change log."""
         asyncio.get_running_loop().add_reader(self._control.fileno(), self._hear)
         self._keep_up()
 
     def _hear(self) -> None:
+        """Dispatch the pending messages from the server, and exit if the server has exited."""
         for message, file in messages(self._control):
             match message:
                 case ["connection", listener]:
@@ -83,40 +88,43 @@ class Upstream:
                 case ["end"]:
                     self.ended()
                 case []:
-                    os._exit(0)  # a worker cannot answer without the server
+                    os._exit(0)  # a worker cannot serve requests without the server
 
     def _keep_up(self) -> None:
-        """Read changes regularly, even without requests, since there is room for only a few."""
+        """Read the change log periodically, even without requests, so that its records are not overwritten unread."""
         self.read()
         asyncio.get_running_loop().call_later(_KEEP_UP_SECONDS, self._keep_up)
 
     def read(self) -> None:
+        """Read new records from the change log, and pass the changed keys to ``on_change``."""
         if self.changes.end != self._position:
             self._position, keys = self.changes.read(self._position)
             self.changed(keys)
 
     @property
     def heard(self) -> bool:
-        """Whether this worker knows all changes, and may answer."""
+        """Whether, after reading the change log, this worker has seen all changes and is of the current generation."""
         self.read()
         changes = self.changes
         return changes.end == self._position and changes.term == self._term
 
     def tell(self, *message: Any, file: int = -1) -> None:
-        """Send a message to the server; raises OSError."""
+        """Send a message to the server, optionally with a file descriptor. Raises OSError if it is too long or cannot
+        be sent.
+        """
         text = orjson.dumps(message, default=str)
         if len(text) > _LONGEST:
             raise OSError(errno.EMSGSIZE, os.strerror(errno.EMSGSIZE))
         socket.send_fds(self._control, [text], [file] if file >= 0 else [])
 
     def mention(self, *message: Any, file: int = -1) -> None:
-        """Send a message that is not essential: errors are ignored."""
+        """Send a message on a best-effort basis, ignoring errors."""
         with suppress(OSError):
             self.tell(*message, file=file)
 
     def connection(self, *purpose: Any) -> socket.socket:
-        """Open a connection to the server, with a message about its purpose. Raises OSError."""
-        ours, theirs = socket.socketpair()
-        with theirs:
-            self.tell(*purpose, file=theirs.fileno())
-        return ours
+        """Open a new connection to the server, announced by the message ``purpose``. Raises OSError on failure."""
+        local_socket, remote_socket = socket.socketpair()
+        with remote_socket:
+            self.tell(*purpose, file=remote_socket.fileno())
+        return local_socket

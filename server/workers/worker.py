@@ -1,4 +1,4 @@
-"""The main program of a worker process."""
+"""The entry point of a worker process."""
 
 from __future__ import annotations
 
@@ -53,9 +53,9 @@ _TOLD = frozenset({ANSWERS, *FAILURES})
 """Counters that are added to those of the server."""
 _DRAIN_SECONDS = 10.0
 _LEFT_TO_THE_SERVER: Final = {
-    each.name: False for each in fields(ListenerConfig) if each.name.startswith("unauthenticated_")
+    setting.name: False for setting in fields(ListenerConfig) if setting.name.startswith("unauthenticated_")
 }
-"""Settings of listeners for requests about the server, which a worker would answer about itself."""
+"""Disables the unauthenticated endpoints that describe the server, because a worker would describe itself instead."""
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
@@ -63,7 +63,7 @@ P = TypeVar("P", bound=asyncio.BaseProtocol)
 def run(
     config: ServerConfig, changes: SharedChanges, number: int, control: socket.socket, entries: socket.socket
 ) -> None:
-    """Run worker ``number`` until the server ends it."""
+    """Run worker ``number`` until the server stops it."""
     from ..runtime.event_loop import loop_factory
 
     try:
@@ -76,6 +76,7 @@ def run(
 async def _serve(
     config: ServerConfig, changes: SharedChanges, number: int, control: socket.socket, stream: socket.socket
 ) -> None:
+    """Receive the initial state from the server, unseal a read-only core, and serve connections until shutdown."""
     reader, writer = await asyncio.open_unix_connection(sock=stream)
     hello = orjson.loads(await reader.readline())
     entries = Entries(reader, writer)
@@ -83,18 +84,18 @@ async def _serve(
     _log_to(upstream)
     log_levels.take_over(hello["log_levels"])
     listeners = [
-        Listener(replace(each, **settings_from_json(ListenerConfig, changed) | _LEFT_TO_THE_SERVER))
-        for each, changed in zip(config.listeners, hello["listeners"], strict=True)
+        Listener(replace(listener_config, **settings_from_json(ListenerConfig, changed) | _LEFT_TO_THE_SERVER))
+        for listener_config, changed in zip(config.listeners, hello["listeners"], strict=True)
     ]
     config = replace(config, **settings_from_json(ServerConfig, hello["settings"]))
     forwarders = [
-        (each.config, RequestForwarder(_ServerConnector(upstream, place), can_be_cut=False))
-        for place, each in enumerate(listeners)
+        (listener.config, RequestForwarder(_ServerConnector(upstream, index), can_be_cut=False))
+        for index, listener in enumerate(listeners)
     ]
     tally = None if config.anomaly_detection.disabled else Tally()
     config = replace(
         config,
-        anomaly_detection=replace(config.anomaly_detection, disabled=True),  # the server looks for them
+        anomaly_detection=replace(config.anomaly_detection, disabled=True),  # the server runs the detection
         allow_audit_log_prefixing=True,  # the server has checked the options of the devices
     )
     node = Core(
@@ -105,43 +106,47 @@ async def _serve(
         audit=partial(_Relaying, upstream, tally),
         listeners=listeners,
     )
-    ending = _Ending(listeners, partial(changes.end_one, number))
+    shutdown = _Ending(listeners, partial(changes.end_one, number))
     upstream.connected = lambda listener, connection: listeners[listener].take(connection)
-    upstream.retired, upstream.ended = ending.retire, ending.begin
+    upstream.retired, upstream.ended = shutdown.retire, shutdown.begin
     upstream.listen()
     await node.seal.open_with_root(bytes.fromhex(hello["root_key"]))
     for listener in listeners:
         listener.load()
-        listener.on_lost = ending.lost
+        listener.on_lost = shutdown.lost
         listener.answer(handler(Edge(node, listener.config), listener.config, config, hello["node"]))
     upstream.tell("ready", os.getpid())
-    telling = asyncio.create_task(_tell(node, upstream), name="tell the server")
-    answered = None
+    metrics_task = asyncio.create_task(_tell(node, upstream), name="tell the server")
+    requests_task = None
     if tally is not None:
-        answered = asyncio.create_task(_tell_answered(node.clock, upstream, tally), name="tell what was answered")
-    await ending.due.wait()
-    await tasks.end(telling, answered)
+        requests_task = asyncio.create_task(_tell_answered(node.clock, upstream, tally), name="tell what was answered")
+    await shutdown.due.wait()
+    await tasks.end(metrics_task, requests_task)
     await asyncio.gather(*(listener.stop(_DRAIN_SECONDS) for listener in listeners))
 
 
 class _Ending:
-    """The end of a worker, which is ``due`` at once, or after each client had another answer.
+    """Decides when a worker exits. ``due`` is set immediately on a stop, or once each client has had one more response.
 
-    Clients learn from this answer that the connection is closed. Otherwise a client could send its next request at the
-    moment when the connection is closed, and would not know whether it was carried out.
+    That response tells the client that the connection is closing. Otherwise, a client could send its next request just
+    as the connection closes, and would not know whether it was processed.
     """
 
     def __init__(self, listeners: Sequence[Listener], count: Callable[[], None]) -> None:
-        """``count`` counts a connection that has ended."""
+        """``count`` is called for each closed connection, until this worker is replaced."""
         self.due = asyncio.Event()
         self._listeners, self._count = listeners, count
         self._replaced = False  # afterwards, the counter belongs to its replacement
 
     def begin(self) -> None:
+        """Start the shutdown immediately."""
         self._replaced = True
         self.due.set()
 
     def retire(self) -> None:
+        """Close each connection after its next response, and shut down when none remain or the drain timeout
+        expires.
+        """
         self._replaced = True
         for listener in self._listeners:
             listener.retire()
@@ -149,7 +154,7 @@ class _Ending:
         self.lost()
 
     def lost(self) -> None:
-        """A connection has ended."""
+        """Count a closed connection or, if this worker is retiring and it was the last, start the shutdown."""
         if not self._replaced:
             self._count()
         elif not any(listener.connections for listener in self._listeners):
@@ -157,49 +162,63 @@ class _Ending:
 
 
 class _ServerConnector:
-    """Connects to the server for requests to one of its listeners."""
+    """Opens the connections over which a worker forwards the requests of one listener to the server."""
 
     def __init__(self, upstream: Upstream, listener: int) -> None:
         self._upstream, self._listener = upstream, listener
 
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
-        way = self._upstream.connection("way", self._listener)
-        return await asyncio.get_running_loop().create_unix_connection(protocol, sock=way)
+        forwarding_socket = self._upstream.connection("way", self._listener)
+        return await asyncio.get_running_loop().create_unix_connection(protocol, sock=forwarding_socket)
 
 
 async def _tell(core: Core, upstream: Upstream) -> None:
-    """Send timings to the server, and free memory regularly."""
+    """Send timings and counters to the server every second, and tune garbage collection periodically."""
     for second in itertools.count():
         await asyncio.sleep(1)
         if second % INTERVAL == 0:
             memory.settle(core.namespaces)
         core.metrics.turn(core.clock.time())
         timings = [
-            [each.key.name, each.key.labels, each.scale, last.count, last.total, last.low, last.high, last.recent[-9:]]
-            for each in core.metrics.all_timings()
-            if (last := each.last).count
+            [
+                timing.key.name,
+                timing.key.labels,
+                timing.scale,
+                last.count,
+                last.total,
+                last.low,
+                last.high,
+                last.recent[-9:],
+            ]
+            for timing in core.metrics.all_timings()
+            if (last := timing.last).count
         ]
         for start in range(0, len(timings), 100):
             upstream.mention("timings", timings[start : start + 100])
         counts = [
-            [*each.key, each.last] for each in core.metrics.all_counters() if each.last and each.key.name in _TOLD
+            [*counter.key, counter.last]
+            for counter in core.metrics.all_counters()
+            if counter.last and counter.key.name in _TOLD
         ]
         if counts:
             upstream.mention("counts", counts)
 
 
 async def _tell_answered(clock: Clock, upstream: Upstream, tally: Tally) -> None:
-    """Send what was answered to the server, which looks for unusual requests. Pauses leave room for other messages."""
+    """Send the request counts to the server periodically, for anomaly detection.
+
+    Pauses between batches leave room for other messages.
+    """
     while True:
         await asyncio.sleep(PAUSE)
-        answered = [(tuple(access), count) for access, count in tally.take(clock.time())]
-        for start in range(0, len(answered), 50):
-            upstream.mention("answered", answered[start : start + 50])
+        counts = [(tuple(access), count) for access, count in tally.take(clock.time())]
+        for start in range(0, len(counts), 50):
+            upstream.mention("answered", counts[start : start + 50])
             await asyncio.sleep(0.01)
 
 
 class _Relaying(Broker):
-    """Records entries with the server's audit devices."""
+    """A worker's audit broker, which relays entries to the server's audit devices."""
 
     elsewhere = NeedsLeader, StoreError
 
@@ -210,13 +229,13 @@ class _Relaying(Broker):
         config: ServerConfig,
         clock: Clock,
         metrics: Metrics,
-        on_answered: Callable[[Record], None] | None,
+        on_completed: Callable[[Record], None] | None,
     ) -> None:
-        super().__init__(config, clock, metrics, on_answered if tally is None else tally.note)
+        super().__init__(config, clock, metrics, on_completed if tally is None else tally.note)
         self._upstream = upstream
 
     async def _table(self, store: Store, *, active: bool) -> list[Entry]:
-        return await self._stored(store)  # the server may have another configuration since a reload
+        return await self._stored(store)  # after a reload, the server's configuration may differ from this one
 
     async def _device(self, entry: Entry, options: Options) -> Device:
         connection = self._upstream.connection("audit", entry.path, entry.salt)
@@ -224,6 +243,8 @@ class _Relaying(Broker):
 
 
 def _log_to(upstream: Upstream) -> None:
+    """Redirect all logging in this process to the server."""
+
     class Handler(logging.Handler):
         def emit(self, record: logging.LogRecord) -> None:
             text = record.getMessage()

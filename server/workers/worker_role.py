@@ -1,4 +1,4 @@
-"""Handles requests in a worker: it answers those that only read, and forwards the others to the server."""
+"""Request routing in a worker, which handles read-only requests itself and forwards the others to the server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
 
 
-_IN_A_ROW = 5  # after this many forwarded requests in a row, the server takes over the connection
+_IN_A_ROW = 5  # after this many consecutive forwarded requests, the connection returns to the server
 
 
 class _Server(LocalServer, Protocol):
@@ -53,7 +53,7 @@ class WorkerRole(Role):
         upstream: Upstream,
         forwarders: Sequence[tuple[ListenerConfig, RequestForwarder]],
     ) -> None:
-        """``forwarders`` contains, for each listener, how to forward its requests to the server."""
+        """``forwarders`` pairs each listener's configuration with the forwarder for its requests."""
         super().__init__(server)
         self._upstream = upstream
         self._forwarders = {
@@ -82,6 +82,7 @@ class WorkerRole(Role):
             await self._following.settled()
 
     async def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Response:
+        """Handle a request in this worker if possible, and otherwise forward it to the server."""
         try:
             if await self._is_ours(incoming):
                 response = await self._server.handle(incoming)
@@ -94,7 +95,10 @@ class WorkerRole(Role):
         return await self._pass_on(request, incoming)
 
     async def _is_ours(self, incoming: Incoming) -> bool:
-        """Whether this worker may answer, and knows all changes that a client can have seen. Raises StoreError."""
+        """Return whether this worker may handle the request and has every change that a client could have seen.
+
+        Raises StoreError if the server cannot be reached.
+        """
         server = self._server
         return (
             server.namespaces is not None
@@ -109,6 +113,7 @@ class WorkerRole(Role):
         )
 
     async def _pass_on(self, request: HttpRequest, incoming: Incoming) -> Response:
+        """Forward a request to the server. After several in a row, the connection is returned to it once it is idle."""
         connection = cast("Connection", request.protocol)
         listener, forwarder = self._forwarders[id(connection.listener)]
         connection.forwarded += 1
@@ -117,7 +122,7 @@ class WorkerRole(Role):
         return await forwarder.send(request, incoming)
 
     def _give_back(self, listener: int, connection: Connection) -> None:
-        """Return a connection to the server if all its requests have to be forwarded."""
+        """Return an idle connection to the server if its recent requests all had to be forwarded."""
         if connection.forwarded >= _IN_A_ROW and (file := connection.detach()) >= 0:
             self._upstream.mention("back", listener, file=file)
             os.close(file)
