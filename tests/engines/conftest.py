@@ -1,4 +1,4 @@
-"""Engines on a real store in memory, driven as the request pipeline drives them."""
+"""Fixtures that run an engine on a real in-memory store, and call it as the request pipeline does."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from caveau.tests.server.harness import Server
 
 
 class PlainText:
-    """A barrier that hides nothing."""
+    """A barrier that does not encrypt."""
 
     def encrypt_batch(self, writes):
         return dict(writes)
@@ -43,7 +43,7 @@ class FakeClient:
 
 @dataclass
 class Answer:
-    """What a client would see of a response."""
+    """A response as a client would see it."""
 
     status: int
     data: Any = None
@@ -53,7 +53,7 @@ class Answer:
 
 
 class Mount:
-    """One mounted engine. Verbs are operations; errors are raised, not rendered."""
+    """A mounted engine. Call it with an operation and a path. Errors are raised, not rendered."""
 
     def __init__(self, factory: Callable[[Context], Engine], clock: FakeClock, **options: str) -> None:
         self.clock = clock
@@ -64,12 +64,12 @@ class Mount:
         self.view = PrefixView(self.store, "m/")
 
     async def remount(self, factory: Callable[[Context], Engine], **options: str) -> None:
-        """Another engine on the same storage, as after a change of the mount's options."""
+        """Replace the engine but keep the storage, as after a change of the mount's options."""
         self.engine = factory(Context(options=options, clock=self.clock))
         await self.store.run(lambda txn: self.engine.setup(PrefixView(txn, "m/")))
 
-    async def __call__(self, op: str, path: str, data: Any = None, /, **more: Any) -> Answer:
-        body = {**(data or {}), **more}
+    async def __call__(self, op: str, path: str, data: Any = None, /, **fields: Any) -> Answer:
+        body = {**(data or {}), **fields}
         route, captures = self.engine.match(op, path)
         params, warnings = self.engine.load(route, captures, body)
 
@@ -86,7 +86,7 @@ class Mount:
                       result.lease_duration, result.body)  # fmt: skip
 
     async def exists(self, path: str) -> bool:
-        """Whether a write would need the update capability rather than create."""
+        """Run the existence check: return whether a write would need the update capability rather than create."""
         route, captures = self.engine.match("update", path)
         assert route.exists
         params, _ = self.engine.load(route, captures, {})
@@ -94,13 +94,13 @@ class Mount:
         return await getattr(self.engine, route.exists)(req, params)
 
     async def keys(self) -> list[str]:
-        """Every key in storage, for tests of what remains there."""
-        found, folders = [], ["m/"]
+        """Return every key in the mount's storage, sorted."""
+        keys, folders = [], ["m/"]
         while folders:
             folder = folders.pop()
             for name in await self.store.list(folder):
-                (folders if name.endswith("/") else found).append(folder + name)
-        return sorted(key.removeprefix("m/") for key in found)
+                (folders if name.endswith("/") else keys).append(folder + name)
+        return sorted(key.removeprefix("m/") for key in keys)
 
 
 @pytest.fixture
@@ -110,13 +110,13 @@ def clock() -> FakeClock:
 
 @pytest.fixture
 def mount(clock: FakeClock) -> Callable[..., Mount]:
-    """``mount(factory, version="2")``: an engine mounted on a fresh store."""
+    """Return a function that mounts an engine on a fresh store, as in ``mount(factory, version="2")``."""
     return lambda factory, **options: Mount(factory, clock, **options)
 
 
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
-    """An unsealed server without mounts, which can take over the data of another one."""
-    made = await Server().start()
-    yield made
-    await made.core.stop()
+    """An unsealed server without mounts, for use as the target of a migration."""
+    server = await Server().start()
+    yield server
+    await server.core.stop()

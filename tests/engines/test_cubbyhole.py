@@ -16,9 +16,9 @@ def _as(cubbyhole, area):
 
 async def test_a_written_secret_can_be_read(cubbyhole):
     assert (await cubbyhole("update", "a/b", x={"y": [2**70]}, path="p", ttl="1h")).status == 204
-    answer = await cubbyhole("read", "a/b")
-    assert (answer.status, answer.data) == (200, {"path": "p", "ttl": "1h", "x": {"y": [2**70]}})
-    assert answer.lease_duration == 0
+    response = await cubbyhole("read", "a/b")
+    assert (response.status, response.data) == (200, {"path": "p", "ttl": "1h", "x": {"y": [2**70]}})
+    assert response.lease_duration == 0
 
 
 async def test_every_token_has_its_own(cubbyhole):
@@ -50,8 +50,8 @@ async def test_listing(cubbyhole):
     assert (await cubbyhole("list", "")).data == {"keys": ["d/", "x"]}
     assert (await cubbyhole("list", "d")).data == {"keys": ["e", "f"]}
     assert (await cubbyhole("list", "d/")).data == {"keys": ["e", "f"]}
-    answer = await cubbyhole("list", "", limit=1)
-    assert (answer.data, len(answer.warnings)) == ({"keys": ["d/", "x"]}, 1)
+    response = await cubbyhole("list", "", limit=1)
+    assert (response.data, len(response.warnings)) == ({"keys": ["d/", "x"]}, 1)
     with pytest.raises(NotFound):
         await cubbyhole("list", "nothing")
 

@@ -1,4 +1,4 @@
-"""Templates of user names: the documented functions, and nothing else."""
+"""Tests that username templates support the documented functions, and nothing else."""
 
 from __future__ import annotations
 

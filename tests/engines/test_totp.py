@@ -1,4 +1,4 @@
-"""The TOTP engine: codes that others accept, and codes of others, accepted once."""
+"""Tests for the TOTP engine: generating codes, and validating each code at most once."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ async def test_codes_are_those_of_rfc_6238(totp, now, algorithm, length, code):
 
 
 async def test_an_app_that_reads_the_url_of_a_new_key_has_its_codes(totp):
-    made = (await totp("update", "keys/a", GENERATED)).data
-    assert base64.b64decode(made["barcode"]).startswith(b"\x89PNG")
-    app = Totp(parse_url(made["url"])["secret"])
+    created = (await totp("update", "keys/a", GENERATED)).data
+    assert base64.b64decode(created["barcode"]).startswith(b"\x89PNG")
+    app = Totp(parse_url(created["url"])["secret"])
     assert (await totp("read", "code/a")).data["code"] == app.code(app.counter(totp.clock.now))
-    await totp("update", "keys/copy", url=made["url"])
+    await totp("update", "keys/copy", url=created["url"])
     assert (await totp("read", "code/copy")).data == (await totp("read", "code/a")).data
-    shown = {"issuer": "Shop", "account_name": "ann", "period": 30, "digits": 6, "algorithm": "SHA1"}
-    assert (await totp("read", "keys/a")).data == (await totp("read", "keys/copy")).data == shown
+    expected = {"issuer": "Shop", "account_name": "ann", "period": 30, "digits": 6, "algorithm": "SHA1"}
+    assert (await totp("read", "keys/a")).data == (await totp("read", "keys/copy")).data == expected
 
 
 async def test_a_new_key_is_shown_only_as_far_as_asked_for(totp):
@@ -64,8 +64,8 @@ async def test_what_a_url_says_has_priority(totp):
 async def test_a_code_is_accepted_once(totp):
     await totp("update", "keys/a", key=SECRET)
     code = (await totp("read", "code/a")).data["code"]
-    answers = await asyncio.gather(*(totp("update", "code/a", code=code) for _ in range(5)), return_exceptions=True)
-    assert sum(not isinstance(answer, Exception) for answer in answers) == 1
+    results = await asyncio.gather(*(totp("update", "code/a", code=code) for _ in range(5)), return_exceptions=True)
+    assert sum(not isinstance(result, Exception) for result in results) == 1
     await totp.remount(TotpKeys)
     await totp("update", "keys/a", key=SECRET)
     totp.clock.advance(30)  # it would still be valid
@@ -142,7 +142,7 @@ async def test_a_key_is_accepted_as_apps_accept_it(totp, written):
 
 
 async def test_a_key_whose_last_letter_does_not_fill_a_byte(totp):
-    """Apps ignore its bits."""
+    """Authenticator apps ignore the leftover bits."""
     await totp("update", "keys/plain", key="NBSWY3DPEB3W64TM")
     await totp("update", "keys/a", key="NBSWY3DPEB3W64TMA")
     assert (await totp("read", "code/a")).data == (await totp("read", "code/plain")).data

@@ -1,4 +1,4 @@
-"""Keys of the TOTP engine of Vault and OpenBao give the same codes."""
+"""Tests that TOTP keys migrated from Vault and OpenBao generate the same codes."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ KEY = {
 
 async def test_codes_are_those_of_rfc_6238(server):
     report = await adopt_mount(server, "totp", {"key/ann": KEY, "key/other": KEY | {"algorithm": 9}})
-    assert [each.path for each in report.left] == ["totp/keys/other"]
+    assert [item.path for item in report.left] == ["totp/keys/other"]
     server.clock.now = 1_111_111_111.0
     assert (await server.call("read", "totp/code/ann")).data["code"] == "14050471"
     assert (await server.call("update", "totp/code/ann", {"code": "14050471"})).data == {"valid": True}
-    shown = (await server.call("read", "totp/keys/ann")).data
-    assert (shown["issuer"], shown["account_name"], shown["algorithm"]) == ("Shop", "ann", "SHA1")
+    key = (await server.call("read", "totp/keys/ann")).data
+    assert (key["issuer"], key["account_name"], key["algorithm"]) == ("Shop", "ann", "SHA1")

@@ -1,4 +1,4 @@
-"""Caveau in this process with the engine of a service, and a server of the service."""
+"""Fixtures for an in-process Caveau with the Consul or Nomad engine, and for the Consul or Nomad server behind it."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from caveau.tests.server.harness import Server
 
 
 class Tokens:
-    """What tests do with both. ``peer``: the server of the service, of which they may ask more with ``asked``."""
+    """Test harness for the mounted engine and for ``peer``, the Consul or Nomad server that it manages."""
 
     def __init__(self, server: Server, peer: Any) -> None:
         self.server, self.peer, self.mount = server, peer, peer.service.lower()
 
-    async def call(self, op: str, path: str, data: dict[str, Any] | None = None, /, **more: Any) -> Response:
-        return await self.server.call(op, f"{self.mount}/{path}", {**(data or {}), **more})
+    async def call(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Response:
+        return await self.server.call(op, f"{self.mount}/{path}", {**(data or {}), **fields})
 
-    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **more: Any) -> Any:
-        return (await self.call(op, path, data, **more)).data
+    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Any:
+        return (await self.call(op, path, data, **fields)).data
 
-    async def revoke(self, answer: Response) -> None:
-        await self.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+    async def revoke(self, response: Response) -> None:
+        await self.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
 
     async def accepts(self, secret: str) -> bool:
         return await asyncio.to_thread(self.peer.accepts, secret)
@@ -37,7 +37,7 @@ class Tokens:
         return await asyncio.to_thread(self.peer.tokens)
 
     async def settled(self) -> None:
-        """Return when nothing has to be recovered any more."""
+        """Wait until no intents are left to recover."""
         async with asyncio.timeout(120):
             while [key for key in await self.server.plain() if "sys/intent/" in key]:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
@@ -45,6 +45,7 @@ class Tokens:
 
 @contextlib.asynccontextmanager
 async def started(peer: AclServer) -> AsyncIterator[Tokens]:
+    """Start Caveau with the engine for ``peer`` mounted, and seal it on exit."""
     server = await Server().start((peer.service.lower(),))
     yield Tokens(server, peer)
     with contextlib.suppress(Exception):
@@ -53,7 +54,7 @@ async def started(peer: AclServer) -> AsyncIterator[Tokens]:
 
 @pytest.fixture(scope="session")
 def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], AclServer]]:
-    """Returns a real server, which starts when it is first used."""
+    """Return a function that starts a real Consul or Nomad server on first use."""
     with contextlib.ExitStack() as stack:
 
         @cache
@@ -70,7 +71,7 @@ _BOTH = ["described", pytest.param("real", marks=pytest.mark.long)]
 
 @pytest.fixture(params=_BOTH)
 def any_consul(request: pytest.FixtureRequest, real_server: Callable[[str], AclServer]) -> Iterator[AclServer]:
-    """The described Consul, and a real one."""
+    """A fake Consul server and, in long runs, a real one."""
     if request.param == "real":
         yield real_server("Consul")
     else:
@@ -81,7 +82,7 @@ def any_consul(request: pytest.FixtureRequest, real_server: Callable[[str], AclS
 
 @pytest.fixture(params=_BOTH)
 def any_nomad(request: pytest.FixtureRequest, real_server: Callable[[str], AclServer]) -> Iterator[AclServer]:
-    """The described Nomad, and a real one."""
+    """A fake Nomad server and, in long runs, a real one."""
     if request.param == "real":
         yield real_server("Nomad")
     else:
@@ -104,13 +105,13 @@ def nomad_server() -> Iterator[DescribedNomad]:
 
 @pytest.fixture
 async def consul(consul_server: DescribedConsul) -> AsyncIterator[Tokens]:
-    """Without tokens: ``config/access`` creates the first one."""
+    """The engine and a Consul server without tokens. Writing ``config/access`` bootstraps it."""
     async with started(consul_server) as tokens:
         yield tokens
 
 
 @pytest.fixture
 async def nomad(nomad_server: DescribedNomad) -> AsyncIterator[Tokens]:
-    """Without tokens: ``config/access`` creates the first one."""
+    """The engine and a Nomad server without tokens. Writing ``config/access`` bootstraps it."""
     async with started(nomad_server) as tokens:
         yield tokens

@@ -1,4 +1,4 @@
-"""What Vault has stored for the engines works here."""
+"""Tests for migrating the data of Vault's Consul and Nomad engines."""
 
 from __future__ import annotations
 
@@ -42,19 +42,21 @@ async def test_consul_goes_on(server, consul_server):
     assert (await consul("read", "config/access"))["address"] == consul_server.address
     assert (await consul("read", "roles/old"))["service_identities"] == ("web:dc1,dc2", "api")
     assert (await consul("read", "roles/rules"))["policy"] == "a2V5ICIiIHt9"
-    answer = await consul.call("read", "creds/web")
-    assert answer.lease_duration == 600
+    response = await consul.call("read", "creds/web")
+    assert response.lease_duration == 600
     engine = server.tenant.router.get("consul/").engine
-    kind, internal = engine.adopted_lease("token", {"token": answer.data["accessor"], "role": "web", "version": "1.4"})
+    kind, internal = engine.adopted_lease(
+        "token", {"token": response.data["accessor"], "role": "web", "version": "1.4"}
+    )
     assert kind == "token"
 
-    async def end(txn):
+    async def revoke(txn):
         storage = server.tenant.storage(txn, "consul/")
         await engine.revoke(Request("revoke", "", storage), Lease(kind, internal=internal))
 
-    assert await consul.accepts(answer.data["token"])
-    await server.tenant.store.run(end)
-    assert not await consul.accepts(answer.data["token"])
+    assert await consul.accepts(response.data["token"])
+    await server.tenant.store.run(revoke)
+    assert not await consul.accepts(response.data["token"])
     assert engine.adopted_lease("token", {"token": "secret", "role": "rules"})[0] == "legacy"
 
 
@@ -73,8 +75,8 @@ async def test_nomad_goes_on(server, nomad_server):
     assert not report.left
     nomad = Tokens(server, nomad_server)
     assert (await nomad("read", "config/access"))["max_token_name_length"] == 64
-    answer = await nomad.call("read", "creds/web")
-    assert answer.lease_duration == 600
-    assert nomad_server.stored[answer.data["accessor_id"]]["Global"] is True
+    response = await nomad.call("read", "creds/web")
+    assert response.lease_duration == 600
+    assert nomad_server.stored[response.data["accessor_id"]]["Global"] is True
     engine = server.tenant.router.get("nomad/").engine
     assert engine.adopted_lease("token", {"accessor_id": "a"}) == ("token", {"accessor": "a"})

@@ -1,4 +1,4 @@
-"""Tokens of Nomad that live as long as their leases."""
+"""Tests for leased Nomad ACL tokens."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from caveau.tests.peers import NOWHERE
 
 @pytest.fixture
 async def known(nomad):
-    """A Nomad whose first token is that of Caveau, with the role ``web``."""
+    """The engine with the role ``web``, after it has bootstrapped Nomad."""
     await nomad("update", "config/access", address=f"http://{nomad.peer.address}")
     nomad.peer.token = next(iter(nomad.peer.stored.values()))["SecretID"]
     await nomad("update", "role/web", policies="readonly")
@@ -28,26 +28,26 @@ async def test_a_token_ends_with_its_lease(any_nomad):
         await nomad("update", "config/access", address=f"http://{any_nomad.address}", token=any_nomad.token)
         await nomad("update", "role/web", policies="readonly")
         await nomad("update", "config/lease", ttl="30m", max_ttl=3600)
-        answer = await nomad.call("read", "creds/web")
-        assert answer.lease_duration == 1800
-        assert await nomad.accepts(answer.data["secret_id"])
-        token = (await nomad.tokens())[answer.data["accessor_id"]]
+        response = await nomad.call("read", "creds/web")
+        assert response.lease_duration == 1800
+        assert await nomad.accepts(response.data["secret_id"])
+        token = (await nomad.tokens())[response.data["accessor_id"]]
         assert token["Name"].startswith("vault-web-root-")
         assert (token["Policies"], token["Global"]) == (["readonly"], False)
         nomad.server.clock.advance(1801)
         await nomad.server.reap()
-        assert not await nomad.accepts(answer.data["secret_id"])
+        assert not await nomad.accepts(response.data["secret_id"])
 
 
 async def test_a_wrong_token_can_be_replaced(any_nomad):
-    """Nomad has different answers for tokens that it does not know, and for texts that cannot be one."""
+    """Nomad returns different errors for unknown tokens and for malformed ones."""
     async with started(any_nomad) as nomad:
         for wrong in ("x", str(uuid4())):
             await nomad("update", "config/access", address=any_nomad.address, token=wrong)
             with pytest.raises(InvalidRequest, match="bootstrap already done"):
                 await nomad("update", "config/access", token="")
         await nomad("update", "config/access", token=any_nomad.token)
-        await nomad("update", "config/access", token="")  # as Terraform does, which keeps the right one
+        await nomad("update", "config/access", token="")  # as Terraform does; the valid token is kept
 
 
 @pytest.mark.long
@@ -57,15 +57,15 @@ def test_the_described_nomad_answers_as_the_real_one(real_server, nomad_server):
     token = {"Name": "one", "Type": "client", "Policies": ["reader"], "Global": False}
     secrets = {}
 
-    def answer(server, method, path, body=None, secret=""):
-        """The status, and the error or the fields of the token."""
+    def send(server, method, path, body=None, secret=""):
+        """Send a request, and return the status with either the error or the token's fields."""
         try:
-            found = server.ask(method, path, body, secret)
+            result = server.ask(method, path, body, secret)
         except HTTPError as error:
             return error.code, re.sub(r"index: \d+|[\w-]{36}", "", error.read().decode())
         if method == "PUT":
-            secrets[server] = found["AccessorID"], found["SecretID"]
-        return 200, {name: found[name] for name in token if name in found} if isinstance(found, dict) else None
+            secrets[server] = result["AccessorID"], result["SecretID"]
+        return 200, {name: result[name] for name in token if name in result} if isinstance(result, dict) else None
 
     for request in (
         ("PUT", "acl/bootstrap", {}),
@@ -78,7 +78,7 @@ def test_the_described_nomad_answers_as_the_real_one(real_server, nomad_server):
         ("GET", "acl/tokens", None, str(uuid4())),
         ("PUT", "acl/token", token),
     ):
-        assert answer(nomad_server, *request) == answer(real, *request), request
+        assert send(nomad_server, *request) == send(real, *request), request
     for method, path, by_client in (
         ("GET", "acl/token/self", True),
         ("GET", "acl/tokens", True),
@@ -87,17 +87,17 @@ def test_the_described_nomad_answers_as_the_real_one(real_server, nomad_server):
         ("DELETE", "acl/token/{}", False),
         ("GET", "acl/token/self", True),
     ):
-        one, other = (
-            answer(server, method, path.format(secrets[server][0]), None, secrets[server][1] if by_client else "")
+        fake_result, real_result = (
+            send(server, method, path.format(secrets[server][0]), None, secrets[server][1] if by_client else "")
             for server in (nomad_server, real)
         )
-        assert one == other, (method, path)
+        assert fake_result == real_result, (method, path)
 
 
 async def test_a_renewal_follows_the_lifetime(known):
-    answer = await known.call("read", "creds/web")
+    response = await known.call("read", "creds/web")
     await known("update", "config/lease", ttl="20m")
-    renew = {"lease_id": answer.lease_id}
+    renew = {"lease_id": response.lease_id}
     assert (await known.server.call("update", "sys/leases/renew", renew)).lease_duration == 1200
     assert await known("read", "config/lease") == {"ttl": 1200, "max_ttl": 0}
     await known("delete", "config/lease")
@@ -109,9 +109,9 @@ async def test_a_renewal_follows_the_lifetime(known):
 
 
 async def test_a_token_that_was_deleted_in_nomad_can_be_revoked(known):
-    answer = await known.call("read", "creds/web")
-    del known.peer.stored[answer.data["accessor_id"]]
-    await known.revoke(answer)
+    response = await known.call("read", "creds/web")
+    del known.peer.stored[response.data["accessor_id"]]
+    await known.revoke(response)
 
 
 async def test_a_token_whose_answer_was_lost_is_deleted(known):
@@ -129,14 +129,14 @@ async def test_a_token_whose_answer_was_lost_is_deleted(known):
 
 
 async def test_long_names_are_shortened(known):
-    """Nomad refuses names with more than 256 bytes, and old versions those with more than 64."""
+    """Nomad rejects names longer than 256 bytes, and old versions reject names longer than 64."""
     name = "r" * 300
     await known("update", f"role/{name}", type="management")
     for length in (256, 64):
         await known("update", "config/access", max_token_name_length=length % 256)
         first, second = [await known("read", f"creds/{name}") for _ in range(2)]
-        names = {known.peer.stored[each["accessor_id"]]["Name"] for each in (first, second)}
-        assert [len(each) for each in names] == [length, length]
+        names = {known.peer.stored[creds["accessor_id"]]["Name"] for creds in (first, second)}
+        assert [len(token_name) for token_name in names] == [length, length]
 
 
 async def test_roles(known):
@@ -160,14 +160,14 @@ async def test_roles(known):
 
 
 async def test_what_terraform_sends(nomad):
-    """Its provider leaves out what is not set, and reads everything back to compare it."""
+    """The provider omits unset fields, and reads everything back to compare it."""
     await asyncio.to_thread(nomad.peer.bootstrap)
     access = {"address": f"http://{nomad.peer.address}", "token": nomad.peer.token}
-    for more in ({}, {"max_token_name_length": 64}):
-        await nomad("update", "config/access", access | more)
+    for extra in ({}, {"max_token_name_length": 64}):
+        await nomad("update", "config/access", access | extra)
         await nomad("update", "config/lease", {})
-        shown = await nomad("read", "config/access")
-        assert shown["max_token_name_length"] == more.get("max_token_name_length", 0)
+        config = await nomad("read", "config/access")
+        assert config["max_token_name_length"] == extra.get("max_token_name_length", 0)
         assert await nomad("read", "config/lease") == {"ttl": 0, "max_ttl": 0}
     await nomad("update", "role/tf", {"type": "client", "policies": ["readonly"], "global": False})
     assert await nomad("read", "role/tf") == {"policies": ("readonly",), "global": False, "type": "client"}
@@ -175,7 +175,7 @@ async def test_what_terraform_sends(nomad):
 
 
 async def test_settings_that_cannot_work_yet_are_stored_with_a_warning(known):
-    """As in Vault: what is missing may follow."""
+    """As in Vault, the missing settings may be written later."""
     for settings, warning in (
         ({"client_cert": "x"}, "client_cert and client_key have no effect without each other"),
         (
@@ -185,13 +185,13 @@ async def test_settings_that_cannot_work_yet_are_stored_with_a_warning(known):
         ({"ca_cert": "x"}, "must contain certificates in PEM"),
     ):
         assert warning in (await known.call("update", "config/access", settings)).warnings[0]
-    shown = await known("read", "config/access")
-    assert (shown["address"], shown["ca_cert"]) == (f"https://{NOWHERE}", "x")
+    config = await known("read", "config/access")
+    assert (config["address"], config["ca_cert"]) == (f"https://{NOWHERE}", "x")
 
 
 async def test_what_is_shown_of_the_server(known):
-    shown = await known("read", "config/access")
-    assert shown == {
+    config = await known("read", "config/access")
+    assert config == {
         "address": f"http://{known.peer.address}", "max_token_name_length": 0, "ca_cert": "", "client_cert": "",
     }  # fmt: skip
     await known("delete", "config/access")

@@ -1,4 +1,4 @@
-"""A server in this process with the engine at ``aws/``, and an AWS that is as strict as the real one."""
+"""Fixtures for an in-process server with the engine at ``aws/``, and for a mock AWS as strict as the real one."""
 
 from __future__ import annotations
 
@@ -20,28 +20,28 @@ MANAGED = f"arn:aws:iam::{ACCOUNT}:policy/managed"
 
 
 class Engine:
-    """What tests do with both. ``iam``: the strict front of ``amazon``."""
+    """Test harness for the mounted engine and the mock AWS. ``iam`` is the strict middleware in front of ``amazon``."""
 
     def __init__(self, server: Server, amazon: Aws, iam: Iam) -> None:
         self.server, self.amazon, self.iam = server, amazon, iam
 
-    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **more: Any) -> Any:
-        return (await self.call(op, path, {**(data or {}), **more})).data
+    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Any:
+        return (await self.call(op, path, {**(data or {}), **fields})).data
 
-    async def call(self, op: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
-        return await self.server.call(op, f"aws/{path}", data, **more)
+    async def call(self, op: str, path: str, data: dict[str, Any] | None = None, **fields: Any) -> Any:
+        return await self.server.call(op, f"aws/{path}", data, **fields)
 
-    async def configure(self, **more: Any) -> Any:
+    async def configure(self, **fields: Any) -> Any:
         keys = {"access_key": self.amazon.server.access_key, "secret_key": self.amazon.server.secret_key}
         endpoints = dict.fromkeys(("iam_endpoint", "sts_endpoint"), self.amazon.endpoint)
-        return await self.call("update", "config/root", {**keys, **endpoints, **more})
+        return await self.call("update", "config/root", {**keys, **endpoints, **fields})
 
     def users(self) -> list[str]:
-        """The users that the engine has created."""
+        """Return the names of the IAM users that the engine has created."""
         return [name for name in self.amazon.iam.users if name.startswith("vault-")]
 
     async def recovered(self, seconds: float = 60) -> None:
-        """Return when nothing of failed requests is left. ``seconds``: how fast time passes."""
+        """Wait until all intents of failed requests are recovered, advancing the clock by ``seconds`` on each poll."""
         async with asyncio.timeout(120):
             while [key for key in await self.server.plain() if "sys/intent/" in key]:
                 await asyncio.sleep(0.05)
@@ -51,21 +51,21 @@ class Engine:
 
 @pytest.fixture(scope="module")
 def amazon() -> Iterator[tuple[Aws, Iam]]:
-    with only_loopback(**ENVIRONMENT), aws() as made:
-        made.iam.create_policy("", "/", json.dumps(POLICY), "managed", {})
-        yield made, Iam(made)
+    with only_loopback(**ENVIRONMENT), aws() as mock_aws:
+        mock_aws.iam.create_policy("", "/", json.dumps(POLICY), "managed", {})
+        yield mock_aws, Iam(mock_aws)
 
 
 @pytest.fixture
 async def engine(amazon: tuple[Aws, Iam]) -> AsyncIterator[Engine]:
     server = Server()
-    server.clock.now = time.time()  # AWS has the real time
+    server.clock.now = time.time()  # the mock AWS uses the real time
     await server.start(("aws",))
-    made = Engine(server, *amazon)
-    await made.configure()
-    made.iam.reset()
-    yield made
-    made.iam.reset()
-    for name in made.users():  # after a failed test
-        del made.amazon.iam.users[name]
+    harness = Engine(server, *amazon)
+    await harness.configure()
+    harness.iam.reset()
+    yield harness
+    harness.iam.reset()
+    for name in harness.users():  # after a failed test
+        del harness.amazon.iam.users[name]
     await server.seal()

@@ -1,7 +1,7 @@
-"""IAM as it really is where moto is lax: in front of moto's server, in the same process.
+"""WSGI middleware that makes moto's IAM as strict as the real one.
 
-It shows new users only at the second request about them, lists one item at a time, refuses to delete users that still
-have something, and sometimes gets too many requests (docs.aws.amazon.com/IAM/latest/APIReference,
+It hides a new user from the first request about it, lists one item per page, refuses to delete users that still have
+keys or groups, and can simulate throttling (docs.aws.amazon.com/IAM/latest/APIReference,
 docs.aws.amazon.com/IAM/latest/UserGuide/troubleshoot.html#troubleshoot_general_eventual-consistency).
 """
 
@@ -20,7 +20,11 @@ _STATUS = {400: "400 Bad Request", 404: "404 Not Found", 409: "409 Conflict", 50
 
 
 class Iam:
-    """``seen``: the actions so far. ``refuse``: returns the status and the code of an error for an action, or None."""
+    """The middleware.
+
+    ``seen`` records the actions received so far. Set ``refuse`` to inject errors: it takes an action and returns a
+    status and an error code, or None.
+    """
 
     def __init__(self, aws: Aws) -> None:
         self._app, self._iam = aws.web_server.app, aws.iam
@@ -36,55 +40,56 @@ class Iam:
 
     def __call__(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
         body = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
-        given = dict(parse_qsl(body.decode()))
-        action, user = given.get("Action", ""), given.get("UserName", "")
+        params = dict(parse_qsl(body.decode()))
+        action, user = params.get("Action", ""), params.get("UserName", "")
         self.seen.append(action)
-        self.asked.append(given)
-        problem = self.refuse(action) or self._problem(action, user)
-        if problem:
-            status, code = problem
+        self.asked.append(params)
+        error = self.refuse(action) or self._problem(action, user)
+        if error:
+            status, code = error
             text = f"<ErrorResponse><Error><Code>{code}</Code><Message>as IAM</Message></Error></ErrorResponse>"
             start(_STATUS[status], [("Content-Type", "text/xml")])
             return [text.encode()]
         if action == "CreateUser" and self.hides_new_users:
             self._new.add(user)
-        if "Marker" in given:  # moto would not know it
+        if "Marker" in params:  # moto does not know our markers
             start("200 OK", [("Content-Type", "text/xml")])
-            return [_page(self._lists[action], int(given["Marker"]))]
-        answered: list[Any] = []
+            return [_page(self._lists[action], int(params["Marker"]))]
+        start_args: list[Any] = []
         environ["wsgi.input"] = io.BytesIO(body)
-        answer = b"".join(self._app(environ, lambda *parts: answered.extend(parts)))
+        response = b"".join(self._app(environ, lambda *parts: start_args.extend(parts)))
         if action.startswith("List"):
-            self._lists[action] = answer
-            answer = _page(answer, 0)
-        start(answered[0], [("Content-Type", "text/xml"), ("Content-Length", str(len(answer)))])
-        return [answer]
+            self._lists[action] = response
+            response = _page(response, 0)
+        start(start_args[0], [("Content-Type", "text/xml"), ("Content-Length", str(len(response)))])
+        return [response]
 
     def _problem(self, action: str, user: str) -> tuple[int, str] | None:
+        """Return the status and error code that the real IAM would return and moto does not, if any."""
         if action != "CreateUser" and user in self._new:
             self._new.remove(user)
             return 404, "NoSuchEntity"
         if action == "DeleteUser" and user in self._iam.users:
-            groups = [each for each in self._iam.groups.values() if self._iam.users[user] in each.users]
+            groups = [group for group in self._iam.groups.values() if self._iam.users[user] in group.users]
             if groups or self._iam.users[user].access_keys:
                 return 409, "DeleteConflict"
         return None
 
 
-def _page(answer: bytes, number: int) -> bytes:
-    """One item of a list, with a marker for the next one."""
-    root = ElementTree.fromstring(re.sub(rb'\sxmlns="[^"]*"', b"", answer, count=1))
-    result = next((each for each in root if each.tag.endswith("Result")), None)
-    items = None if result is None else next((each for each in result if len(each)), None)
+def _page(response: bytes, number: int) -> bytes:
+    """Return page ``number`` of a list response: a single item, with a marker for the next one."""
+    root = ElementTree.fromstring(re.sub(rb'\sxmlns="[^"]*"', b"", response, count=1))
+    result = next((child for child in root if child.tag.endswith("Result")), None)
+    items = None if result is None else next((child for child in result if len(child)), None)
     if result is None or items is None:
-        return answer
-    found = list(items)
-    for each in found:
-        if each is not found[number]:
-            items.remove(each)
+        return response
+    all_items = list(items)
+    for item in all_items:
+        if item is not all_items[number]:
+            items.remove(item)
     for old in result.findall("IsTruncated") + result.findall("Marker"):
         result.remove(old)
-    ElementTree.SubElement(result, "IsTruncated").text = "true" if number + 1 < len(found) else "false"
-    if number + 1 < len(found):
+    ElementTree.SubElement(result, "IsTruncated").text = "true" if number + 1 < len(all_items) else "false"
+    if number + 1 < len(all_items):
         ElementTree.SubElement(result, "Marker").text = str(number + 1)
     return ElementTree.tostring(root)

@@ -1,4 +1,4 @@
-"""What Vault has stored for the engine works here."""
+"""Tests for migrating the data of Vault's AWS engine."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ HOUR = 3600 * 10**9
 
 @pytest.fixture
 async def adopted(amazon):
-    """Takes over entries, with a configuration that asks AWS's stand-in."""
+    """A migrated mount that points at the mock AWS, and the migration report."""
     server = Server()
     server.clock.now = time.time()
     await server.start()
-    made = Engine(server, *amazon)
-    made.iam.reset()
-    keys = {"access_key": made.amazon.server.access_key, "secret_key": made.amazon.server.secret_key}
-    endpoints = dict.fromkeys(("iam_endpoint", "sts_endpoint"), made.amazon.endpoint)
+    harness = Engine(server, *amazon)
+    harness.iam.reset()
+    keys = {"access_key": harness.amazon.server.access_key, "secret_key": harness.amazon.server.secret_key}
+    endpoints = dict.fromkeys(("iam_endpoint", "sts_endpoint"), harness.amazon.endpoint)
     entries = {
         "config/root": {**keys, **endpoints, "region": "", "max_retries": -1, "sts_fallback_endpoints": None,
                         "identity_token_ttl": 0, "rotation_period": 24 * HOUR, "username_template": ""},
@@ -40,7 +40,7 @@ async def adopted(amazon):
         "wal/1": {"type": "user", "data": {"UserName": "vault-lost"}},
     }  # fmt: skip
     report = await adopt_mount(server, "aws", entries, server_version="1.21.0")
-    yield made, report
+    yield harness, report
     await server.seal()
 
 
@@ -53,15 +53,15 @@ async def test_everything_goes_on(adopted):
     assert (role["default_sts_ttl"], role["mfa_serial_number"]) == (3600, "arn:aws:iam::1:mfa/ann")
     assert (await engine("read", "roles/old"))["credential_type"] == "iam_user,federation_token"
     assert (await engine("read", "static-roles/app"))["rotation_period"] == 7200
-    found = await engine("read", "static-creds/app")
-    assert (found["access_key"], found["expiration"]) == ("AKIA1", rfc3339(engine.server.clock.now + 600))
-    answer = await engine.call("read", "creds/web")
-    assert answer.lease_duration == 3600
+    creds = await engine("read", "static-creds/app")
+    assert (creds["access_key"], creds["expiration"]) == ("AKIA1", rfc3339(engine.server.clock.now + 600))
+    response = await engine.call("read", "creds/web")
+    assert response.lease_duration == 3600
     assert engine.users()[0].startswith("vault-root-web-")
-    await engine.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-    told = " ".join(str(each) for each in report.left)
-    assert "roles/bad" in told
-    assert "vault-lost" in told
+    await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    skipped = " ".join(str(item) for item in report.left)
+    assert "roles/bad" in skipped
+    assert "vault-lost" in skipped
 
 
 async def test_leases_of_the_old_server(adopted):

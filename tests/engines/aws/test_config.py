@@ -12,8 +12,8 @@ from caveau.tests.engines.aws.conftest import MANAGED, POLICY
 
 
 async def test_the_configuration_is_shown_without_its_secret(engine):
-    found = await engine("read", "config/root")
-    assert found == {
+    config = await engine("read", "config/root")
+    assert config == {
         "access_key": engine.amazon.server.access_key, "region": "", "iam_endpoint": engine.amazon.endpoint,
         "sts_endpoint": engine.amazon.endpoint, "sts_region": "", "sts_fallback_endpoints": (),
         "sts_fallback_regions": (), "max_retries": -1, "username_template": USERNAMES, "role_arn": "",
@@ -40,36 +40,38 @@ async def test_settings_that_make_no_sense_are_refused(engine, settings, problem
 
 
 async def test_settings_of_vault_enterprise_are_accepted(engine):
-    answer = await engine.configure(
+    response = await engine.configure(
         identity_token_audience="a", role_arn="arn:aws:iam::1:role/x", identity_token_ttl="1h"
     )
-    assert "identity_token_audience has no effect" in answer.warnings[0]
+    assert "identity_token_audience has no effect" in response.warnings[0]
     assert (await engine("read", "config/root"))["identity_token_ttl"] == 3600
 
 
 async def test_the_access_key_is_rotated_on_schedule(engine):
-    own = await asyncio.to_thread(engine.amazon.user, "own", {"Effect": "Allow", "Action": "*", "Resource": "*"})
-    keys = {"access_key": own.access_key, "secret_key": own.secret_key}
+    root_user = await asyncio.to_thread(engine.amazon.user, "own", {"Effect": "Allow", "Action": "*", "Resource": "*"})
+    keys = {"access_key": root_user.access_key, "secret_key": root_user.secret_key}
     await engine.configure(**keys, rotation_period="24h")
     for used in (1, 2):
         engine.server.clock.advance(86401)
         await engine.server.reap()
         engine.server.clock.advance(61)
         await engine.server.reap()
-        (left,) = engine.amazon.iam.users["own"].access_keys
-        assert (await engine("read", "config/root"))["access_key"] == left.access_key_id != own.access_key, used
+        (remaining,) = engine.amazon.iam.users["own"].access_keys
+        assert (await engine("read", "config/root"))["access_key"] == remaining.access_key_id != root_user.access_key, (
+            used
+        )
     await engine("update", "config/root", disable_automated_rotation=True)
     engine.server.clock.advance(86401 * 2)
     await engine.server.reap()
-    assert (await engine("read", "config/root"))["access_key"] == left.access_key_id
+    assert (await engine("read", "config/root"))["access_key"] == remaining.access_key_id
     new = (await engine("update", "config/rotate-root"))["access_key"]
-    assert [key.access_key_id for key in engine.amazon.iam.users["own"].access_keys] == [left.access_key_id, new]
+    assert [key.access_key_id for key in engine.amazon.iam.users["own"].access_keys] == [remaining.access_key_id, new]
     with pytest.raises(InvalidRequest, match="the last rotation waits"):
         await engine("update", "config/rotate-root")
 
 
 async def test_what_terraform_does_with_the_engine(engine):
-    """Create, read, update and destroy, without credentials, and with settings that it does not know."""
+    """Create, read, update and destroy the mount, without credentials and with settings that it does not know."""
     call = engine.server.call
     await call("update", "sys/mounts/tf", {"type": "aws", "config": {"default_lease_ttl": "0s", "max_lease_ttl": "0s"}})
     schedule = {
@@ -81,8 +83,8 @@ async def test_what_terraform_does_with_the_engine(engine):
     for region in ("", "eu-west-1"):
         data = {"access_key": "", "secret_key": "", **schedule, **({"region": region} if region else {})}
         assert not (await call("update", "tf/config/root", data)).warnings
-        found = (await call("read", "tf/config/root")).data
-        assert {name: found[name] for name in ("access_key", "region")} == {"access_key": "", "region": region}
+        config = (await call("read", "tf/config/root")).data
+        assert {name: config[name] for name in ("access_key", "region")} == {"access_key": "", "region": region}
     await call("delete", "sys/mounts/tf")
 
 
@@ -92,9 +94,9 @@ async def test_what_terraform_does_with_a_role(engine):
         "credential_type": "iam_user", "policy_document": document, "iam_groups": ["shop"], "iam_tags": {"a": "b"},
     }  # fmt: skip
     await engine("update", "roles/web", settings)
-    found = await engine("read", "roles/web")
-    assert found["policy_document"] == json.dumps(POLICY, separators=(",", ":"))
-    assert {**found, "policy_document": document} == {
+    role = await engine("read", "roles/web")
+    assert role["policy_document"] == json.dumps(POLICY, separators=(",", ":"))
+    assert {**role, "policy_document": document} == {
         **settings, "iam_groups": ("shop",), "policy_arns": (), "role_arns": (), "session_tags": {}, "external_id": "",
         "default_sts_ttl": 0, "max_sts_ttl": 0, "user_path": "", "permissions_boundary_arn": "",
         "mfa_serial_number": "",
@@ -133,15 +135,15 @@ async def test_roles_that_make_no_sense_are_refused(engine, settings, problem):
 
 async def test_roles_that_nobody_can_use_yet_have_a_warning(engine):
     for kind, missing in (("assumed_role", "role_arns is missing"), ("iam_user", "New users have no permissions")):
-        answer = await engine.call("update", f"roles/{kind}", {"credential_type": kind})
-        assert missing in answer.warnings[0]
+        response = await engine.call("update", f"roles/{kind}", {"credential_type": kind})
+        assert missing in response.warnings[0]
 
 
 async def test_a_role_for_users_can_name_a_device(engine):
-    """The tests of Terraform's provider do that."""
+    """The tests of the Terraform provider do this."""
     device = "arn:aws:iam::1:mfa/ann"
     settings = {"credential_type": "iam_user", "policy_arns": MANAGED, "mfa_serial_number": device}
-    answer = await engine.call("update", "roles/web", settings)
-    assert "mfa_serial_number has no effect" in answer.warnings[0]
+    response = await engine.call("update", "roles/web", settings)
+    assert "mfa_serial_number has no effect" in response.warnings[0]
     assert (await engine("read", "roles/web"))["mfa_serial_number"] == device
     assert (await engine("read", "creds/web"))["access_key"]

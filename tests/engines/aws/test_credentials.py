@@ -1,4 +1,4 @@
-"""Credentials for AWS, which verifies signatures and policies, and is as strict as the real one."""
+"""Tests for dynamic AWS credentials, against a strict mock that verifies signatures and policies."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ async def test_a_user_has_what_its_role_says_and_ends_with_its_lease(engine, gro
         iam_groups=group, policy_arns=MANAGED, iam_tags=["team=shop", "a=b"], user_path="/apps/",
         permissions_boundary_arn=MANAGED,
     )  # fmt: skip
-    answer = await engine.call("read", "creds/web")
-    assert answer.data.keys() == {"access_key", "secret_key", "session_token", "security_token"}
-    assert answer.data["session_token"] is None
+    response = await engine.call("read", "creds/web")
+    assert response.data.keys() == {"access_key", "secret_key", "session_token", "security_token"}
+    assert response.data["session_token"] is None
     (name,) = engine.users()
     assert re.fullmatch(r"vault-root-web-\d{10}-\w{20}", name)
     user = engine.amazon.iam.users[name]
-    assert [key.access_key_id for key in user.access_keys] == [answer.data["access_key"]]
+    assert [key.access_key_id for key in user.access_keys] == [response.data["access_key"]]
     assert user.path == "/apps/"
     assert engine.iam.asked[engine.iam.seen.index("CreateUser")]["PermissionsBoundary"] == MANAGED  # unknown to moto
     assert json.loads(user.policies["web"]) == POLICY
@@ -48,27 +48,27 @@ async def test_a_user_has_what_its_role_says_and_ends_with_its_lease(engine, gro
 
 async def test_a_user_that_is_gone_can_be_revoked(engine):
     await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
-    answer = await engine.call("read", "creds/web")
+    response = await engine.call("read", "creds/web")
     (name,) = engine.users()
     user = engine.amazon.iam.users[name]
     user.managed_policies.clear()
     engine.amazon.iam.delete_user(name)
-    await engine.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+    await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
 
 
 async def test_the_lifetime_of_users(engine):
     await engine("update", "config/lease", lease="30m", lease_max="1h")
     assert await engine("read", "config/lease") == {"lease": "30m0s", "lease_max": "1h0m0s"}
     await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
-    answer = await engine.call("read", "creds/web")
-    assert answer.lease_duration == 1800
+    response = await engine.call("read", "creds/web")
+    assert response.lease_duration == 1800
     await engine("update", "config/lease", lease="40m", lease_max="1h")
-    renewed = await engine.server.call("update", "sys/leases/renew", {"lease_id": answer.lease_id})
+    renewed = await engine.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id})
     assert renewed.lease_duration == 2400
     await engine("delete", "roles/web")
     with pytest.raises(InvalidRequest, match="'web' does not exist any more"):
-        await engine.server.call("update", "sys/leases/renew", {"lease_id": answer.lease_id})
-    await engine.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+        await engine.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id})
+    await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
     assert not engine.users()
 
 
@@ -84,13 +84,13 @@ async def test_an_outage_at_any_step_leaves_no_user(engine, group, step):
     )  # fmt: skip
     down = []
 
-    def refuse(action):
+    def inject_error(action):
         if action == step:
             down.append(step)
         return (503, "ServiceUnavailable") if down else None
 
-    engine.iam.refuse = refuse
-    engine.iam.hides_new_users = False  # no step is repeated
+    engine.iam.refuse = inject_error
+    engine.iam.hides_new_users = False  # so that no step is retried
     with pytest.raises(InvalidRequest, match="503"):
         await engine.call("read", "creds/web")
     assert len(engine.users()) == (step != "CreateUser")
@@ -113,16 +113,16 @@ async def test_a_user_of_somebody_else_with_the_same_name_stays(engine):
 
 async def test_requests_are_repeated_if_aws_gets_too_many(engine):
     await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
-    refused = []
+    actions = []
 
-    def refuse(action):
-        refused.append(action)
-        return (400, "Throttling") if refused.count(action) == 1 else None
+    def inject_error(action):
+        actions.append(action)
+        return (400, "Throttling") if actions.count(action) == 1 else None
 
-    engine.iam.refuse = refuse
-    answer = await engine.call("read", "creds/web")
+    engine.iam.refuse = inject_error
+    response = await engine.call("read", "creds/web")
     engine.iam.reset()
-    await engine.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+    await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
     assert not engine.users()
 
 
@@ -137,19 +137,19 @@ async def test_a_role_of_aws_is_assumed(engine):
         await engine("read", "creds/ops")
     with pytest.raises(InvalidRequest, match='not in allowed role arns for Vault role "ops"'):
         await engine("read", "creds/ops", role_arn="arn:aws:iam::1:role/other")
-    answer = await engine.call("read", "creds/ops", {"role_arn": role})
-    assert answer.data["security_token"] == answer.data["session_token"]
-    assert answer.data["arn"].startswith(f"arn:aws:sts::{ACCOUNT}:assumed-role/ops/vault-root-ops-")
-    assert 1190 <= answer.lease_duration <= 1200
-    assert not answer.renewable
-    asked = engine.iam.asked[-1]
-    assert asked["ExternalId"] == "x-1"
-    assert (asked["Tags.member.1.Key"], asked["Tags.member.1.Value"]) == ("team", "shop")
-    assert asked["PolicyArns.member.1.arn"] == MANAGED
+    response = await engine.call("read", "creds/ops", {"role_arn": role})
+    assert response.data["security_token"] == response.data["session_token"]
+    assert response.data["arn"].startswith(f"arn:aws:sts::{ACCOUNT}:assumed-role/ops/vault-root-ops-")
+    assert 1190 <= response.lease_duration <= 1200
+    assert not response.renewable
+    params = engine.iam.asked[-1]
+    assert params["ExternalId"] == "x-1"
+    assert (params["Tags.member.1.Key"], params["Tags.member.1.Value"]) == ("team", "shop")
+    assert params["PolicyArns.member.1.arn"] == MANAGED
     named = await engine("update", "sts/ops", role_arn=role, role_session_name="ann at home" * 9, ttl="1h")
     assert named["arn"].endswith("/" + ("ann_at_home" * 9)[:64])
     assert 1790 <= named["ttl"] <= 1800
-    await engine.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+    await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
 
 
 async def test_a_role_of_aws_is_limited_by_the_mount_and_by_groups(engine):
@@ -169,15 +169,16 @@ async def test_a_federation_token_has_the_policies_of_role_and_groups(engine, gr
     with pytest.raises(InvalidRequest, match="must specify at least one of policy_arns or policy_document"):
         await engine("read", "creds/fed")
     await engine("update", "roles/fed", policy_document=json.dumps(POLICY), iam_groups=group)
-    found = await engine("read", "sts/fed")
-    assert found["session_token"]
-    asked = engine.iam.asked[-1]
-    assert re.fullmatch(r"vault-\d{10}-\w{15}", asked["Name"])
-    assert json.loads(asked["Policy"]) == {**POLICY, "Statement": POLICY["Statement"] * 2}
-    assert asked["PolicyArns.member.1.arn"] == MANAGED
+    creds = await engine("read", "sts/fed")
+    assert creds["session_token"]
+    params = engine.iam.asked[-1]
+    assert re.fullmatch(r"vault-\d{10}-\w{15}", params["Name"])
+    assert json.loads(params["Policy"]) == {**POLICY, "Statement": POLICY["Statement"] * 2}
+    assert params["PolicyArns.member.1.arn"] == MANAGED
     await engine("update", "roles/fed", policy_document="")
     await engine("read", "sts/fed")
-    assert engine.iam.asked[-1]["Policy"] == json.dumps(POLICY, separators=(",", ":"))  # blanks count for AWS's limit
+    # whitespace counts towards AWS's size limit
+    assert engine.iam.asked[-1]["Policy"] == json.dumps(POLICY, separators=(",", ":"))
 
 
 async def test_a_session_token_can_need_a_code(engine):
@@ -191,8 +192,8 @@ async def test_a_session_token_can_need_a_code(engine):
 
 
 async def test_paths_decide_for_roles_of_old_clients(engine):
-    answer = await engine.call("update", "roles/old", {"policy": json.dumps(POLICY)})
-    assert "old parameters" in answer.warnings[0]
+    response = await engine.call("update", "roles/old", {"policy": json.dumps(POLICY)})
+    assert "old parameters" in response.warnings[0]
     assert (await engine("read", "roles/old"))["credential_type"] == "iam_user,federation_token"
     assert (await engine("read", "sts/old"))["session_token"]
     user = await engine.call("read", "creds/old")

@@ -1,4 +1,4 @@
-"""Caveau is killed while it creates IAM users. The next start removes those that nobody knows."""
+"""Kills Caveau while it creates IAM users. After a restart, it must delete the orphaned ones."""
 
 from __future__ import annotations
 
@@ -12,19 +12,22 @@ from caveau.tests.waiting import until
 
 from .conftest import MANAGED
 
-pytestmark = pytest.mark.long  # those of databases and directories show in every run what all engines share
+pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 
 
 def finish(aws: Aws) -> None:
-    """Wait until moto has done what the killed server has asked for. Real clouds get a second look after minutes."""
+    """Wait until moto has handled all requests of the killed server.
+
+    Real clouds are checked again after a few minutes, which this test does not wait for.
+    """
     urllib.request.urlopen(f"{aws.endpoint}/moto-api/", timeout=60).close()  # all earlier connections are accepted now
-    until(lambda: not any("process_request_thread" in each.name for each in threading.enumerate()))
+    until(lambda: not any("process_request_thread" in thread.name for thread in threading.enumerate()))
 
 
 def test_no_user_is_left_after_a_kill(amazon, tmp_path):
     aws, iam = amazon
     iam.reset()
-    iam.hides_new_users = False  # for the same reason
+    iam.hides_new_users = False  # the test does not wait for that second check
     endpoints = dict.fromkeys(("iam_endpoint", "sts_endpoint"), aws.endpoint)
     caveau = Caveau(tmp_path)
     with caveau.run():
@@ -32,9 +35,9 @@ def test_no_user_is_left_after_a_kill(amazon, tmp_path):
         keys = {"access_key": aws.server.access_key, "secret_key": aws.server.secret_key}
         caveau("POST", "aws/config/root", **keys, **endpoints)
         caveau("POST", "aws/roles/web", credential_type="iam_user", policy_arns=MANAGED)
-        answered = killed_amid(caveau, "aws/creds/web", 12)
+        responses = killed_amid(caveau, "aws/creds/web", 12)
     finish(aws)
     assert [name for name in aws.iam.users if name.startswith("vault-")]
     with caveau.run():
-        give_back(caveau, "aws/creds/web", answered)
+        give_back(caveau, "aws/creds/web", responses)
     assert not [name for name in aws.iam.users if name.startswith("vault-")]

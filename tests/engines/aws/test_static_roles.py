@@ -1,4 +1,4 @@
-"""Access keys of existing IAM users, which have at most two."""
+"""Tests for static roles, which rotate the access keys of existing IAM users. A user has at most two keys."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ def keys(engine, user="app"):
 
 async def test_the_access_key_is_replaced_on_time(engine, user):
     (foreign,) = keys(engine)
-    answer = await engine("update", "static-roles/app", username=user, rotation_period="1h")
-    assert answer == {
+    role = await engine("update", "static-roles/app", username=user, rotation_period="1h")
+    assert role == {
         "name": "app", "id": engine.amazon.iam.users[user].id, "username": user, "rotation_period": 3600,
         "assume_role_arn": "", "assume_role_session_name": "", "external_id": "",
     }  # fmt: skip
-    assert await engine("read", "static-roles/app") == answer
+    assert await engine("read", "static-roles/app") == role
     first = await engine("read", "static-creds/app")
     assert keys(engine) == [foreign, first["access_key"]]
     assert first["expiration"] == rfc3339(engine.server.clock.time() + 3600)
@@ -65,24 +65,24 @@ async def test_a_replacement_that_fails_is_made_up_for(engine, user, step):
 
 
 async def test_a_key_that_was_not_stored_is_deleted(engine, user, monkeypatch):
-    engine.server.clock.advance(-3601)  # so that the replacement happens in the real time of AWS
+    engine.server.clock.advance(-3601)  # so that the rotation happens at the mock's real time
     await engine("update", "static-roles/app", username=user, rotation_period="1h")
     mount = engine.server.tenant.router.get("aws/").engine
     keep = mount.keep_static_role
 
-    async def fail(*given, **more):
+    async def fail(*args, **kwargs):
         monkeypatch.setattr(mount, "keep_static_role", keep)
         raise InvalidRequest("the store is down")
 
     monkeypatch.setattr(mount, "keep_static_role", fail)
-    shown = (await engine("read", "static-creds/app"))["access_key"]
+    access_key = (await engine("read", "static-creds/app"))["access_key"]
     engine.server.clock.advance(3601)
     await engine.server.reap()
     await engine.recovered(seconds=0)
-    assert keys(engine) == [shown]
+    assert keys(engine) == [access_key]
     engine.server.clock.advance(61)
     await engine.server.reap()
-    assert keys(engine) == [shown, (await engine("read", "static-creds/app"))["access_key"]]
+    assert keys(engine) == [access_key, (await engine("read", "static-creds/app"))["access_key"]]
 
 
 async def test_a_user_of_another_account(engine, user):
@@ -93,8 +93,8 @@ async def test_a_user_of_another_account(engine, user):
         "update", "static-roles/app", username=user, rotation_period=60, assume_role_arn=role, external_id="x-1",
         assume_role_session_name="caveau", metadata={"team": "shop"},
     )  # fmt: skip
-    asked = engine.iam.asked[engine.iam.seen.index("AssumeRole")]
-    assert (asked["RoleArn"], asked["RoleSessionName"], asked["ExternalId"]) == (role, "caveau", "x-1")
+    params = engine.iam.asked[engine.iam.seen.index("AssumeRole")]
+    assert (params["RoleArn"], params["RoleSessionName"], params["ExternalId"]) == (role, "caveau", "x-1")
     assert (await engine("read", "static-roles/app"))["metadata"] == {"team": "shop"}
     await engine("delete", "static-roles/app")
 

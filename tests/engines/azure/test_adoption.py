@@ -1,4 +1,4 @@
-"""What Vault has stored for the engine works here."""
+"""Tests for migrating the data of Vault's Azure engine."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ ZERO = "0001-01-01T00:00:00Z"
 
 @pytest.fixture
 async def mount(microsoft):
-    """Has taken over a configuration, roles and leases, whose objects exist in Azure."""
+    """A migrated mount with a configuration and roles whose objects exist in the mock Azure."""
     server = Server()
     server.clock.now = microsoft.directory.now()
-    made = await mounted(await server.start(), microsoft)
+    harness = await mounted(await server.start(), microsoft)
     directory = microsoft.directory
     shop, kept = directory.add_application("shop"), directory.add_application("kept")
     static = directory.add_secret(shop, {"displayName": "static"}, "st4tic")
-    (principal,) = (id for id, each in directory.principals.items() if each["appId"] == kept["appId"])
+    (principal,) = (id for id, entry in directory.principals.items() if entry["appId"] == kept["appId"])
     reader = next(id for id, name in microsoft.authorization.roles.items() if name == "Reader")
     role_id = f"{SCOPE.partition('/resourceGroups')[0]}/providers/Microsoft.Authorization/roleDefinitions/{reader}"
     assigned = f"{SCOPE}/providers/Microsoft.Authorization/roleAssignments/11111111-2222-3333-4444-555555555555"
@@ -51,19 +51,19 @@ async def mount(microsoft):
     }  # fmt: skip
     report = await adopt_mount(server, "azure", entries, server_version="1.21.0")
     assert not report.left
-    await made.configure()
-    yield made
+    await harness.configure()
+    yield harness
     await server.core.stop()
 
 
 async def test_roles_go_on(mount):
     assert (await mount("read", "config"))["rotation_period"] == 86400
     for role in ("web", "shop", "kept"):
-        answer = await mount.server.call("read", f"azure/creds/{role}")
-        assert mount.works(answer.data)
-        assert answer.lease_duration == 3600
-        await mount.revoke(answer.lease_id)
-        assert not mount.works(answer.data)
+        response = await mount.server.call("read", f"azure/creds/{role}")
+        assert mount.works(response.data)
+        assert response.lease_duration == 3600
+        await mount.revoke(response.lease_id)
+        assert not mount.works(response.data)
     assert (await mount("read", "static-creds/app"))["client_secret"] == "st4tic"
     assert mount.works(await mount("read", "static-creds/later"))
 
@@ -71,7 +71,7 @@ async def test_roles_go_on(mount):
 async def test_an_application_that_belonged_to_a_role_still_does(mount):
     authorization = mount.microsoft.authorization
     await mount("update", "roles/kept", azure_roles=[{"role_name": "Contributor", "scope": SCOPE}])
-    assert [each["role"] for each in authorization.assignments.values()] == ["Contributor"]
+    assert [assignment["role"] for assignment in authorization.assignments.values()] == ["Contributor"]
     await mount("delete", "roles/kept")
     assert not authorization.assignments
     assert "kept" not in mount.microsoft.directory.named("")
@@ -80,12 +80,12 @@ async def test_an_application_that_belonged_to_a_role_still_does(mount):
 async def test_leases_of_the_old_server(mount):
     engine = mount.server.tenant.router.get("azure/").engine
     common = {"app_object_id": "a", "role": "web"}
-    kind, made = engine.adopted_lease("service_principal", {
+    kind, internal = engine.adopted_lease("service_principal", {
         **common, "sp_object_id": "p", "role_assignment_ids": ["r"], "permanently_delete": True,
     })  # fmt: skip
     assert kind == "service_principal"
-    assert made == {"application": "a", "role": "web", "ends": 0.0, "principal": "p", "assignments": ["r"],
+    assert internal == {"application": "a", "role": "web", "ends": 0.0, "principal": "p", "assignments": ["r"],
                     "permanently_delete": True}  # fmt: skip
-    kind, made = engine.adopted_lease("static_service_principal", {**common, "key_id": "k"})
-    assert (kind, made["key_id"]) == ("secret", "k")
+    kind, internal = engine.adopted_lease("static_service_principal", {**common, "key_id": "k"})
+    assert (kind, internal["key_id"]) == ("secret", "k")
     assert engine.adopted_lease("other", {}) is None

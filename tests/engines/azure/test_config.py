@@ -1,4 +1,4 @@
-"""How Azure is reached, and the server's own secret."""
+"""Tests for the Azure connection settings and root credential rotation."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from caveau.tests.auth.microsoft_graph import error
 
 
 async def test_the_configuration_is_shown_without_the_secret(mount):
-    shown = await mount("read", "config")
-    assert (shown["tenant_id"], shown["client_id"], shown["root_password_ttl"]) == (TENANT, CLIENT, 4380 * 3600)
-    assert "client_secret" not in shown
+    config = await mount("read", "config")
+    assert (config["tenant_id"], config["client_id"], config["root_password_ttl"]) == (TENANT, CLIENT, 4380 * 3600)
+    assert "client_secret" not in config
     await mount("delete", "config")
-    shown = await mount("read", "config")  # as in Vault: clients expect an answer
-    assert (shown["tenant_id"], shown["client_id"], shown["root_password_ttl"]) == ("", "", 0)
+    config = await mount("read", "config")  # as in Vault: clients expect a response
+    assert (config["tenant_id"], config["client_id"], config["root_password_ttl"]) == ("", "", 0)
     with pytest.raises(InvalidRequest, match="tenant_id is required"):
         await mount.role()
-    answer = await mount.server.call("update", "azure/config", {"root_password_ttl": 0})  # as in an export
-    assert "tenant_id is required" in answer.warnings[0]
+    response = await mount.server.call("update", "azure/config", {"root_password_ttl": 0})  # as in an export
+    assert "tenant_id is required" in response.warnings[0]
 
 
 @pytest.mark.parametrize(("settings", "problem"), [
@@ -40,24 +40,24 @@ async def test_a_warning_names_another_address_for_the_stored_secret(mount):
 
 
 async def test_what_terraform_does_with_the_engine(mount):
-    """Create, read and update, with the fields that it always sends."""
+    """Create, read and update the mount, with the fields that Terraform always sends."""
     call, schedule = mount.server.call, {"rotation_schedule": "", "rotation_window": 0, "rotation_period": 0}
     await call("update", "sys/mounts/tf", {"type": "azure", "config": {"default_lease_ttl": "", "max_lease_ttl": ""}})
     settings = {"tenant_id": TENANT, "subscription_id": "s", "client_id": CLIENT, "environment": "AzurePublicCloud"}
-    more = {"identity_token_audience": "", "identity_token_ttl": 0, "disable_automated_rotation": False, **schedule}
-    assert not (await call("update", "tf/config", {**settings, **more, "client_secret": "x"})).warnings
-    shown = (await call("read", "tf/config")).data
-    assert {name: shown[name] for name in (*settings, *more)} == {**settings, **more}
+    extra = {"identity_token_audience": "", "identity_token_ttl": 0, "disable_automated_rotation": False, **schedule}
+    assert not (await call("update", "tf/config", {**settings, **extra, "client_secret": "x"})).warnings
+    config = (await call("read", "tf/config")).data
+    assert {name: config[name] for name in (*settings, *extra)} == {**settings, **extra}
     await call("update", "tf/config", {"client_secret": "y"})
-    assert (await call("read", "tf/config")).data == shown
+    assert (await call("read", "tf/config")).data == config
     await call("delete", "sys/mounts/tf")
 
 
 async def test_tokens_that_this_server_does_not_issue(mount):
-    answer = await mount.server.call(
+    response = await mount.server.call(
         "update", "azure/config", {"client_secret": "", "identity_token_audience": "x", "identity_token_ttl": "2h"}
     )
-    assert "has no effect" in answer.warnings[0]
+    assert "has no effect" in response.warnings[0]
 
 
 async def test_the_managed_identity_of_the_server_is_enough(mount, monkeypatch):
@@ -69,7 +69,7 @@ async def test_the_managed_identity_of_the_server_is_enough(mount, monkeypatch):
 
 
 async def rotated(mount):
-    """Let a rotation that has begun end."""
+    """Advance the clock so that a pending root rotation can complete."""
     mount.server.clock.advance(61)
     await mount.server.reap()
 
@@ -86,8 +86,8 @@ async def test_the_secret_is_replaced_as_soon_as_azure_accepts_the_new_one(mount
     await rotated(mount)
     assert mount.microsoft.secrets[0].startswith("vault-")
     assert len(mount.microsoft.secrets) == 1
-    ends = parse_rfc3339((await mount("read", "config"))["root_password_expiration_date"])
-    assert ends > mount.server.clock.time() + 180 * 86400
+    expires_at = parse_rfc3339((await mount("read", "config"))["root_password_expiration_date"])
+    assert expires_at > mount.server.clock.time() + 180 * 86400
     mount.microsoft.directory.delay = 0
     await mount.role()
 
@@ -95,8 +95,8 @@ async def test_the_secret_is_replaced_as_soon_as_azure_accepts_the_new_one(mount
 async def test_a_secret_that_begins_like_another_one(mount):
     application = mount.microsoft.application_of_server
     mount.microsoft.directory.add_secret(application, {"displayName": "other"}, "s3called")
-    answer = await mount.server.call("update", "azure/rotate-root")
-    assert "The old secret stays valid" in answer.warnings[0]
+    response = await mount.server.call("update", "azure/rotate-root")
+    assert "The old secret stays valid" in response.warnings[0]
     await rotated(mount)
     assert len(mount.microsoft.secrets) == 3
     await mount("update", "rotate-root")  # from now on, its id is known
@@ -113,10 +113,10 @@ async def test_the_secret_is_replaced_on_schedule(mount):
     await mount("update", "config", disable_automated_rotation=False)
     mount.server.clock.advance(31 * 86400)
 
-    def refuse(step):
+    def deny(step):
         raise error(403, "Authorization_RequestDenied")
 
-    mount.microsoft.meddle = refuse
+    mount.microsoft.meddle = deny
     await mount.server.reap()
     assert mount.microsoft.secrets == ["s3cret"]
     mount.microsoft.meddle = lambda _: None

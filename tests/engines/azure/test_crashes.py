@@ -1,4 +1,4 @@
-"""The server dies at any step of its work in Azure. Nothing remains there that nobody knows."""
+"""Crashes the server at every step of its work in Azure, and checks that no orphaned objects remain."""
 
 from __future__ import annotations
 
@@ -13,8 +13,11 @@ from caveau.tests.server.harness import Server
 
 
 class Crash:
-    """At the change with this number, counted from 0, the server dies: either before Azure has made the change, or
-    before it learns of that. From then on, its requests do not arrive."""
+    """A hook that simulates a server crash at the change with index ``number``.
+
+    The crash happens either before Azure applies the change or before the server gets the response. ``stored`` is a
+    copy of the storage at that moment, and all later requests fail.
+    """
 
     def __init__(self, mount, number, when):
         self._server, self._number, self._when = mount.server, number, when
@@ -30,17 +33,17 @@ class Crash:
 
 
 async def restarted(mount, store):
-    """The server that is started afterwards, as soon as it may be sure that the first one is dead."""
+    """Start a new server on ``store``, let it recover all intents, and return its harness."""
     old, mount.microsoft.meddle = mount.server, lambda _: None
     new = Server(store)
     new.clock.now, new.keys, new.root = old.clock.now, old.keys, old.root
     await new.unseal()
-    made = await mounted(new, mount.microsoft)
-    for _ in range(8):  # what Azure does not know may still appear, so it is looked for several times
+    harness = await mounted(new, mount.microsoft)
+    for _ in range(8):  # Azure is eventually consistent, so missing objects are looked up several times
         new.clock.advance(100)
         await new.reap()
-    assert not await made.intents()
-    return made
+    assert not await harness.intents()
+    return harness
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
@@ -70,8 +73,8 @@ async def test_a_crash_at_each_step(mount, kind, when):
         assert not directory.named()
         assert not authorization.assignments
         for static in ("now", "later"):
-            shown = await mount("read", f"static-creds/{static}")
-            assert mount.works(shown), static
+            creds = await mount("read", f"static-creds/{static}")
+            assert mount.works(creds), static
         for application in (shop, pay):
             assert len(application["passwordCredentials"]) == 2  # the current one, and the next
         assert mount.microsoft.secrets

@@ -1,4 +1,4 @@
-"""Service principals that live as long as their leases, and secrets of existing applications."""
+"""Tests for leased service principals, and for leased secrets of existing applications."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.engines.azure.conftest import ROLES, SCOPE
 
 
-async def issue(mount, role="web", **more):
-    return await mount.server.call("read", f"azure/creds/{role}", more)
+async def issue(mount, role="web", **params):
+    return await mount.server.call("read", f"azure/creds/{role}", params)
 
 
 def principal(mount, credentials):
-    """The id of a service principal."""
-    found = mount.microsoft.directory.principals.values()
-    return next(each["id"] for each in found if each["appId"] == credentials["client_id"])
+    """Return the ID of the service principal that ``credentials`` belong to."""
+    principals = mount.microsoft.directory.principals.values()
+    return next(entry["id"] for entry in principals if entry["appId"] == credentials["client_id"])
 
 
 @pytest.mark.parametrize("delay", [0, 2])
@@ -26,21 +26,21 @@ async def test_a_service_principal_has_the_rights_of_its_role_until_its_lease_en
     group = mount.microsoft.directory.add_group("shop's team")
     await mount.role(azure_groups=[{"group_name": "Shop's team"}], ttl="1h", tags="team:shop, prod")
     mount.microsoft.directory.delay = delay
-    answer = await issue(mount)
+    response = await issue(mount)
     mount.microsoft.directory.delay = 0
-    assert answer.lease_duration == 3600
-    id = principal(mount, answer.data)
-    rights = {("Contributor", SCOPE.lower()), ("Reader", ROLES[1]["scope"])}
-    assert mount.microsoft.authorization.of(id) == rights
+    assert response.lease_duration == 3600
+    id = principal(mount, response.data)
+    assignments = {("Contributor", SCOPE.lower()), ("Reader", ROLES[1]["scope"])}
+    assert mount.microsoft.authorization.of(id) == assignments
     assert group["members"] == {id}
-    (application,) = (each for each in mount.microsoft.directory.applications.values() if "tags" in each)
+    (application,) = (app for app in mount.microsoft.directory.applications.values() if "tags" in app)
     assert (application["signInAudience"], application["tags"]) == ("AzureADMyOrg", ["team:shop", "prod"])
-    while not mount.works(answer.data):  # Azure accepts a new secret later
+    while not mount.works(response.data):  # Azure accepts a new secret later
         delay -= 1
         assert delay >= 0
     mount.server.clock.advance(3601)
     await mount.server.reap()
-    assert not mount.works(answer.data)
+    assert not mount.works(response.data)
     assert not mount.microsoft.authorization.assignments
     assert not mount.microsoft.directory.named()
     assert application["id"] in mount.microsoft.directory.deleted  # where an administrator can restore it
@@ -48,9 +48,9 @@ async def test_a_service_principal_has_the_rights_of_its_role_until_its_lease_en
 
 async def test_a_service_principal_can_be_deleted_for_ever(mount):
     await mount.role(permanently_delete=True)
-    answer = await issue(mount)
+    response = await issue(mount)
     mount.microsoft.directory.delay = 1
-    await mount.revoke(answer.lease_id)
+    await mount.revoke(response.lease_id)
     assert not mount.microsoft.directory.named()
     assert not mount.microsoft.directory.deleted
 
@@ -61,11 +61,11 @@ async def test_an_existing_application_gets_a_secret_for_each_client(mount):
     first, second = await asyncio.gather(issue(mount, "shop"), issue(mount, "shop"))
     assert first.data["client_id"] == shop["appId"]
     assert mount.works(first.data)
-    ends = [each["endDateTime"] for each in shop["passwordCredentials"]]
-    assert all(end < "2100" for end in ends)
+    expirations = [secret["endDateTime"] for secret in shop["passwordCredentials"]]
+    assert all(end < "2100" for end in expirations)
     await mount.server.call("update", "sys/leases/renew", {"lease_id": first.lease_id, "increment": "9h"})
-    found = (await mount.server.call("update", "sys/leases/lookup", {"lease_id": first.lease_id})).data
-    assert found["ttl"] == 7200
+    lease = (await mount.server.call("update", "sys/leases/lookup", {"lease_id": first.lease_id})).data
+    assert lease["ttl"] == 7200
     await mount.revoke(first.lease_id)
     assert not mount.works(first.data)
     assert mount.works(second.data)
@@ -78,7 +78,7 @@ async def test_what_somebody_has_deleted_in_azure_can_be_revoked(mount):
     await mount.role()
     leases = [(await issue(mount, role)).lease_id for role in ("web", "shop")]
     mount.microsoft.directory.applications.pop(shop["id"])
-    for id in [id for id, each in mount.microsoft.directory.applications.items() if each["displayName"] != "caveau"]:
+    for id in [id for id, app in mount.microsoft.directory.applications.items() if app["displayName"] != "caveau"]:
         mount.microsoft.directory.applications.pop(id)
     for lease in leases:
         await mount.revoke(lease)
@@ -90,36 +90,36 @@ async def test_what_azure_does_not_know_yet_is_deleted_later(mount, role):
     shop = directory.add_application("shop")
     await mount("update", "roles/shop", application_object_id=shop["id"])
     await mount.role()
-    answer = await issue(mount, role)
-    (id,) = (id for id, each in directory.applications.items() if each["appId"] == answer.data["client_id"])
+    response = await issue(mount, role)
+    (id,) = (id for id, app in directory.applications.items() if app["appId"] == response.data["client_id"])
     directory.forget(id, 100)
-    await mount.revoke(answer.lease_id)
+    await mount.revoke(response.lease_id)
     directory.forget(id, 0)
-    assert mount.works(answer.data)
+    assert mount.works(response.data)
     mount.server.clock.advance(181)
     await mount.server.reap()
-    assert not mount.works(answer.data)
+    assert not mount.works(response.data)
 
 
 async def test_locked_resources_do_not_keep_a_lease(mount):
     await mount.role()
-    answer = await issue(mount)
+    response = await issue(mount)
 
     def locked(step):
         if step.startswith("before DELETE /subscriptions") and "resourceGroups" in step:
             raise error(409, "ScopeLocked", "The scope cannot perform delete operation because it is locked.")
 
     mount.microsoft.meddle = locked
-    await mount.revoke(answer.lease_id)
-    assert not mount.works(answer.data)
-    assert [each["role"] for each in mount.microsoft.authorization.assignments.values()] == ["Contributor"]
+    await mount.revoke(response.lease_id)
+    assert not mount.works(response.data)
+    assert [assignment["role"] for assignment in mount.microsoft.authorization.assignments.values()] == ["Contributor"]
 
 
 async def test_nobody_gets_the_application_of_the_server(mount):
-    own = mount.microsoft.application_of_server
+    root_app = mount.microsoft.application_of_server
     for path in ("roles/own", "static-roles/own"):
         with pytest.raises(InvalidRequest, match="cannot use the application in config"):
-            await mount("update", path, application_object_id=own["id"])
+            await mount("update", path, application_object_id=root_app["id"])
     shop = mount.microsoft.directory.add_application("shop", "", "sh0p")
     await mount("update", "roles/shop", application_object_id=shop["id"])
     await mount("update", "static-roles/shop", application_object_id=shop["id"])
@@ -142,12 +142,12 @@ async def test_metadata_is_shown_with_credentials(mount):
     ("before PUT", "403"),
 ])  # fmt: skip
 async def test_without_permission_nothing_remains(mount, at, problem):
-    def refuse(step):
+    def deny(step):
         if at in step and step.startswith("before"):
             raise error(403, "Authorization_RequestDenied", "Insufficient privileges to complete the operation.")
 
     await mount.role()
-    mount.microsoft.meddle = refuse
+    mount.microsoft.meddle = deny
     with pytest.raises(CaveauError, match=problem):
         await issue(mount)
     await mount.settled()
@@ -158,13 +158,13 @@ async def test_without_permission_nothing_remains(mount, at, problem):
 async def test_a_busy_azure_is_asked_again(mount):
     mount.microsoft.busy = 2
     await mount.role()
-    refused = iter(("Directory_ConcurrencyViolation",))
+    error_codes = iter(("Directory_ConcurrencyViolation",))
 
-    def meddle(step):
-        if step.startswith("before") and (code := next(refused, "")):
+    def inject_conflict(step):
+        if step.startswith("before") and (code := next(error_codes, "")):
             raise error(409, code)
 
-    mount.microsoft.meddle = meddle
+    mount.microsoft.meddle = inject_conflict
     assert mount.works((await issue(mount)).data)
 
 
@@ -188,6 +188,6 @@ async def test_an_azure_that_is_gone_does_not_keep_its_mount(mount):
 
 
 async def test_azure_roles_can_be_json_or_text(mount):
-    for given in (ROLES, json.dumps(ROLES)):
-        await mount.role(azure_roles=given)
+    for value in (ROLES, json.dumps(ROLES)):
+        await mount.role(azure_roles=value)
         assert len((await mount("read", "roles/web"))["azure_roles"]) == 2

@@ -1,4 +1,4 @@
-"""Subscribers learn what changes in Azure, and what fails there."""
+"""Tests for the events that report changes and failures in Azure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from caveau.tests.server.subscribing import subscribed
 async def test_events(mount):
     shop = mount.microsoft.directory.add_application("shop")
 
-    def refuse(step):
+    def deny(step):
         raise error(403, "Authorization_RequestDenied")
 
     async with serving(mount.server) as client, subscribed(client, "azure/*") as subscriber:
@@ -21,15 +21,15 @@ async def test_events(mount):
         await mount.role()
         await mount("read", "creds/web")
         await mount("update", "static-roles/shop", application_object_id=shop["id"])
-        mount.microsoft.meddle = refuse
+        mount.microsoft.meddle = deny
         for op, path in (("read", "creds/web"), ("update", "rotate-role/shop")):
             with pytest.raises(InvalidRequest):
                 await mount(op, path)
         mount.microsoft.meddle = lambda _: None
         await mount("delete", "roles/web")
-        told = await subscriber.told(8)
-    assert [type_ for type_, _ in told] == [
+        events = await subscriber.told(8)
+    assert [type_ for type_, _ in events] == [
         "azure/config-write", "azure/role-create", "azure/role-update", "azure/creds-create", "azure/rotate",
         "azure/creds-create-fail", "azure/rotate-fail", "azure/role-delete",
     ]  # fmt: skip
-    assert told[4][1]["data_path"] == "azure/static-creds/shop"
+    assert events[4][1]["data_path"] == "azure/static-creds/shop"

@@ -1,4 +1,4 @@
-"""Caveau is killed while it creates service principals. The next start removes those that nobody knows."""
+"""Kills Caveau while it creates service principals. After a restart, it must delete the orphaned ones."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from caveau.tests.killing import Caveau, give_back, killed_amid
 
 from .conftest import ROLES
 
-pytestmark = pytest.mark.long  # those of databases and directories show in every run what all engines share
+pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 
 
 def test_no_service_principal_is_left_after_a_kill(microsoft, tmp_path):
@@ -18,9 +18,9 @@ def test_no_service_principal_is_left_after_a_kill(microsoft, tmp_path):
         caveau("POST", "sys/mounts/azure", type="azure")
         caveau("POST", "azure/config", tenant_id=TENANT, client_id=CLIENT, client_secret="s3cret", **endpoints)
         caveau("POST", "azure/roles/web", azure_roles=ROLES)
-        answered = killed_amid(caveau, "azure/creds/web", 12)
+        responses = killed_amid(caveau, "azure/creds/web", 12)
     assert microsoft.directory.named()
     with caveau.run():
-        give_back(caveau, "azure/creds/web", answered)
+        give_back(caveau, "azure/creds/web", responses)
     assert not microsoft.directory.named()
     assert not microsoft.authorization.assignments

@@ -1,4 +1,4 @@
-"""Roles: what they name is looked up in Azure, and a service principal may belong to them."""
+"""Tests for roles: resolving Azure roles and groups, and persisted service principals."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ DEFAULTS = {
 
 async def test_names_and_ids_are_completed(mount):
     await mount("update", "roles/Web", azure_roles=json.dumps([{"role_name": "reader", "role_id": "", "scope": SCOPE}]))
-    shown = await mount("read", "roles/web")
-    (role,) = shown.pop("azure_roles")
+    role_data = await mount("read", "roles/web")
+    (role,) = role_data.pop("azure_roles")
     assert (role["role_name"], role["scope"]) == ("Reader", SCOPE)
     assert role["role_id"].startswith(
         f"/subscriptions/{SUBSCRIPTION}/providers/Microsoft.Authorization/roleDefinitions/"
     )
-    assert {name: [*value] if isinstance(value, tuple) else value for name, value in shown.items()} == DEFAULTS
-    # as Terraform sends it back, with another name that does not count
+    assert {name: [*value] if isinstance(value, tuple) else value for name, value in role_data.items()} == DEFAULTS
+    # Terraform sends the role back like this. The name is ignored if there is an ID.
     await mount("update", "roles/web", azure_roles=json.dumps([{**role, "role_name": "x"}]), ttl="1800")
     assert (await mount("read", "roles/web"))["azure_roles"] == (role,)
     assert (await mount("list", "roles"))["keys"] == ["web"]
@@ -66,17 +66,18 @@ async def test_a_service_principal_that_belongs_to_a_role(mount):
     directory, authorization = mount.microsoft.directory, mount.microsoft.authorization
     group = directory.add_group("team")
     await mount.role(persist_app=True)
-    shown = await mount("read", "roles/web")
-    assert (shown["application_object_id"], shown["persist_app"]) == ("", True)  # so that Terraform sees no change
-    application = directory.applications[shown["managed_application_object_id"]]
-    (principal,) = (id for id, each in directory.principals.items() if each["appId"] == application["appId"])
+    role_data = await mount("read", "roles/web")
+    # so that Terraform sees no change
+    assert (role_data["application_object_id"], role_data["persist_app"]) == ("", True)
+    application = directory.applications[role_data["managed_application_object_id"]]
+    (principal,) = (id for id, entry in directory.principals.items() if entry["appId"] == application["appId"])
     assert len(authorization.of(principal)) == 2
-    answers = [await mount.server.call("read", "azure/creds/web") for _ in range(2)]
-    assert {each.data["client_id"] for each in answers} == {application["appId"]}
-    await mount.revoke(answers[0].lease_id)
-    assert [mount.works(each.data) for each in answers] == [False, True]
+    responses = [await mount.server.call("read", "azure/creds/web") for _ in range(2)]
+    assert {response.data["client_id"] for response in responses} == {application["appId"]}
+    await mount.revoke(responses[0].lease_id)
+    assert [mount.works(response.data) for response in responses] == [False, True]
 
-    # its rights follow the role
+    # The service principal's assignments and groups follow changes to the role.
     changes = {"azure_roles": [{"role_name": "Reader", "scope": SCOPE}], "azure_groups": [{"group_name": "team"}]}
     mount.microsoft.meddle = lambda step: refuse_once(mount, step)
     with pytest.raises(InvalidRequest, match="AuthorizationFailed"):
@@ -87,7 +88,7 @@ async def test_a_service_principal_that_belongs_to_a_role(mount):
     mount.microsoft.meddle = lambda step: refuse_once(mount, step)
     with pytest.raises(InvalidRequest, match="AuthorizationFailed"):
         await mount("update", "roles/web", changes)
-    await mount("update", "roles/web", changes)  # at once, as scripts do
+    await mount("update", "roles/web", changes)  # retried immediately, as scripts do
     await mount.settled()
     assert authorization.of(principal) == {("Reader", SCOPE.lower())}
     assert group["members"] == {principal}
@@ -96,7 +97,7 @@ async def test_a_service_principal_that_belongs_to_a_role(mount):
     assert not directory.named()
     assert not authorization.assignments
     mount.server.clock.advance(121)
-    await mount.revoke(answers[1].lease_id)
+    await mount.revoke(responses[1].lease_id)
 
 
 def refuse_once(mount, step):
@@ -115,7 +116,7 @@ async def test_an_application_of_clients_instead_of_one_that_belongs_to_the_role
 async def test_what_does_not_matter_for_an_existing_application(mount):
     shop = mount.microsoft.directory.add_application("shop")
     roles = [{"role_name": "Reader", "scope": SCOPE}]
-    answer = await mount.server.call(
+    response = await mount.server.call(
         "update", "azure/roles/x", {"application_object_id": shop["id"], "azure_roles": roles}
     )
-    assert "have no effect" in answer.warnings[0]
+    assert "have no effect" in response.warnings[0]

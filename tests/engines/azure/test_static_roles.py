@@ -1,4 +1,4 @@
-"""Static roles: an application whose secret is replaced on request or in time."""
+"""Tests for static roles, which rotate an application's secret on request or on schedule."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ async def test_an_application_always_has_a_secret_that_works(mount, shop):
     for _ in range(50):
         mount.server.clock.advance(MONTH / 20 + 7)
         await mount.server.reap()
-        shown = await mount("read", "static-creds/shop")
-        assert mount.works(shown)
+        creds = await mount("read", "static-creds/shop")
+        assert mount.works(creds)
         assert len(shop["passwordCredentials"]) == 2
-        seen.add(shown["secret_id"])
+        seen.add(creds["secret_id"])
     assert len(seen) == 3
 
 
@@ -57,7 +57,7 @@ async def test_rotation_on_request(mount, shop):
     first = await mount("read", "static-creds/shop")
     await mount("update", "rotate-role/shop")
     second = await mount("read", "static-creds/shop")
-    assert [mount.works(each) for each in (first, second)] == [False, True]
+    assert [mount.works(creds) for creds in (first, second)] == [False, True]
     assert len(shop["passwordCredentials"]) == 1
     await mount("delete", "static-roles/shop")
     assert not shop["passwordCredentials"]
@@ -71,8 +71,8 @@ async def test_terraform_creates_reads_changes_and_imports_a_role(mount, shop):
     await mount("update", "static-roles/shop", {
         "application_object_id": shop["id"], "ttl": 31536000, "metadata": {"hello": "world"},
     })  # fmt: skip
-    shown = await mount("read", "static-roles/shop")
-    assert (shown["application_object_id"], shown["ttl"], shown["metadata"]) == (
+    role = await mount("read", "static-roles/shop")
+    assert (role["application_object_id"], role["ttl"], role["metadata"]) == (
         shop["id"],
         31536000,
         {"hello": "world"},
@@ -80,34 +80,34 @@ async def test_terraform_creates_reads_changes_and_imports_a_role(mount, shop):
     secret = (await mount("read", "static-creds/shop"))["secret_id"]
     changed = {"application_object_id": shop["id"], "ttl": 63072000, "metadata": {"hello": "world", "team": "eco"}}
     await mount("update", "static-roles/shop", changed)
-    shown = await mount("read", "static-roles/shop")
-    assert (shown["ttl"], shown["metadata"]) == (63072000, changed["metadata"])
+    role = await mount("read", "static-roles/shop")
+    assert (role["ttl"], role["metadata"]) == (63072000, changed["metadata"])
     assert (await mount("read", "static-creds/shop"))["secret_id"] == secret
     assert (await mount("list", "static-roles"))["keys"] == ["shop"]
 
 
 async def test_taking_over_a_secret(mount, shop):
     old = mount.microsoft.directory.add_secret(shop, {"displayName": "by hand"}, "by-hand")
-    known = {"application_object_id": shop["id"], "secret_id": old["keyId"], "seamless_rotation": False}
-    kept = {**known, "client_secret": "by-hand\n"}
+    settings = {"application_object_id": shop["id"], "secret_id": old["keyId"], "seamless_rotation": False}
+    kept = {**settings, "client_secret": "by-hand\n"}
     await mount("update", "static-roles/all", kept)
-    shown = await mount("read", "static-creds/all")
-    assert (shown["secret_id"], shown["client_secret"]) == (old["keyId"], "by-hand")
+    creds = await mount("read", "static-creds/all")
+    assert (creds["secret_id"], creds["client_secret"]) == (old["keyId"], "by-hand")
     await mount("update", "rotate-role/all")
     await mount("update", "static-roles/all", {**kept, "metadata": {"a": "b"}})  # as Terraform does
     new = await mount("read", "static-creds/all")
     assert mount.works(new)
     assert new["secret_id"] != old["keyId"]
-    known["secret_id"] = new["secret_id"]
-    await mount("update", "static-roles/id/import", {**known, "skip_import_rotation": True})
+    settings["secret_id"] = new["secret_id"]
+    await mount("update", "static-roles/id/import", {**settings, "skip_import_rotation": True})
     with pytest.raises(InvalidRequest, match="rotate the role once before token generation"):
         await mount("read", "static-creds/id")
-    await mount("update", "static-roles/new/import", known)
+    await mount("update", "static-roles/new/import", settings)
     assert mount.works(await mount("read", "static-creds/new"))
     assert len(shop["passwordCredentials"]) == 1
     for wrong, problem in (({"secret_id": "x"}, "has no secret with the id 'x'"), ({"secret_id": ""}, "secret_id")):
         with pytest.raises(InvalidRequest, match=problem):
-            await mount("update", "static-roles/x/import", {**known, **wrong})
+            await mount("update", "static-roles/x/import", {**settings, **wrong})
 
 
 async def test_a_token_instead_of_the_secret(mount, shop):
@@ -130,19 +130,19 @@ async def test_another_application(mount, shop):
     pay = mount.microsoft.directory.add_application("pay")
     await mount("update", "static-roles/x", application_object_id=shop["id"])
     await mount("update", "static-roles/x", application_object_id=pay["id"])
-    assert mount.works(shown := await mount("read", "static-creds/x"))
-    assert shown["client_id"] == pay["appId"]
+    assert mount.works(creds := await mount("read", "static-creds/x"))
+    assert creds["client_id"] == pay["appId"]
     assert not shop["passwordCredentials"]
 
 
 async def test_an_old_secret_is_removed_later_if_azure_refuses_that_now(mount, shop):
     await mount("update", "static-roles/x", application_object_id=shop["id"], seamless_rotation=False)
 
-    def refuse(step):
+    def deny(step):
         if "removePassword" in step:
             raise error(403, "Authorization_RequestDenied")
 
-    mount.microsoft.meddle = refuse
+    mount.microsoft.meddle = deny
     with pytest.raises(InvalidRequest, match="403"):
         await mount("update", "rotate-role/x")
     assert len(shop["passwordCredentials"]) == 2

@@ -1,6 +1,6 @@
-"""Stands in for a Cassandra cluster: the parts of its protocol and its language that the plugin needs.
+"""A fake Cassandra cluster that implements the parts of the protocol and of CQL that the plugin needs.
 
-The protocol is version 4 of the CQL binary protocol. The 9 bytes before each message end with its kind and its length.
+It speaks version 4 of the CQL binary protocol. Each message has a 9-byte header that ends with its opcode and length.
 """
 
 from __future__ import annotations
@@ -36,11 +36,12 @@ class Session(socketserver.StreamRequestHandler):
                 body = self.rfile.read(length)
                 try:
                     kind, body = self.answer(kind, body)
-                except Refused as refused:
-                    kind, body = 0, struct.pack(">I", refused.code) + _string(str(refused))
+                except Refused as error:
+                    kind, body = 0, struct.pack(">I", error.code) + _string(str(error))
                 self.wfile.write(struct.pack(">BBhBI", 0x84, 0, stream, kind, len(body)) + body)
 
     def answer(self, kind: int, body: bytes) -> tuple[int, bytes]:
+        """Handle a request frame, and return the opcode and body of the response."""
         match kind:
             case 5:
                 versions = _string("CQL_VERSION") + struct.pack(">H", 1) + _string("3.4.7")
@@ -65,8 +66,11 @@ class Session(socketserver.StreamRequestHandler):
 
 
 class Cassandra(socketserver.ThreadingTCPServer):
-    """A cluster whose ``replicas`` have the passwords of users. Like the real one, it asks the first of them whether a
-    user exists, and then writes to all. A query asks as many as its consistency level says."""
+    """A cluster whose ``replicas`` each map user names to passwords.
+
+    Like the real one, it checks only the first replica for whether a user exists, and then writes to all. A query reads
+    as many replicas as its consistency level requires.
+    """
 
     daemon_threads = True
     block_on_close = False
@@ -76,7 +80,7 @@ class Cassandra(socketserver.ThreadingTCPServer):
         self.replicas: list[dict[str, str]] = [{"root": "hunter2"} for _ in range(3)]
         self.statements: list[str] = []
         self.few_rights = False
-        """Whether the root user may only create, alter and drop roles, and give them rights."""
+        """Whether the root user may only create, alter and drop roles, and grant them permissions."""
 
     @property
     def settings(self) -> dict[str, object]:
@@ -93,35 +97,38 @@ class Cassandra(socketserver.ThreadingTCPServer):
         self.shutdown()
         self.server_close()
 
-    def run(self, statement: str, asked: int) -> list[str]:
+    def run(self, statement: str, replica_count: int) -> list[str]:
         """Run a statement, and return the only column of its result."""
         self.statements.append(statement)
-        for form, run in (
+        for pattern, run in (
             (f"CREATE USER {_QUOTED} WITH PASSWORD {_QUOTED} NOSUPERUSER", self.create),
             (f"ALTER USER {_QUOTED} WITH PASSWORD {_QUOTED}", self.alter),
             (f"DROP USER {_QUOTED}", self.drop),
-            (f"SELECT role FROM system_auth.roles WHERE role = {_QUOTED}", lambda name: self.read(name, asked)),
-            ("SELECT role FROM system_auth.roles LIMIT 1", lambda: self.read("root", asked)),
+            (f"SELECT role FROM system_auth.roles WHERE role = {_QUOTED}", lambda name: self.read(name, replica_count)),
+            ("SELECT role FROM system_auth.roles LIMIT 1", lambda: self.read("root", replica_count)),
             (f"LIST ROLES OF {_QUOTED}", self.roles),
         ):
-            if found := re.fullmatch(form, statement.strip()):
-                return run(*(each.replace("''", "'") for each in found.groups())) or []
+            if match := re.fullmatch(pattern, statement.strip()):
+                return run(*(group.replace("''", "'") for group in match.groups())) or []
         raise Refused(_SYNTAX, f"line 1:0 no viable alternative at input '{statement[:20]}' ([{statement}]...)")
 
-    def read(self, name: str, asked: int) -> list[str]:
+    def read(self, name: str, replica_count: int) -> list[str]:
         if self.few_rights:
             raise Refused(
                 _UNAUTHORIZED, "User root has no SELECT permission on <table system_auth.roles> or any of its parents"
             )
-        return self.find(name, asked)
+        return self.find(name, replica_count)
 
     def roles(self, name: str) -> list[str]:
         if not self.find(name):
             raise Refused(_INVALID, f"<role {name}> doesn't exist")
         raise Refused(_UNAUTHORIZED, f"You are not authorized to view roles granted to {name} ")
 
-    def find(self, name: str, asked: int = 1) -> list[str]:
-        return [name] if any(name in replica for replica in self.replicas[:asked]) else []
+    def find(self, name: str, replica_count: int = 1) -> list[str]:
+        """Return ``[name]`` if one of the first ``replica_count`` replicas has the user, and otherwise an empty
+        list.
+        """
+        return [name] if any(name in replica for replica in self.replicas[:replica_count]) else []
 
     def create(self, name: str, password: str) -> None:
         if self.find(name):
@@ -149,7 +156,7 @@ def _string(text: str) -> bytes:
 
 
 def _rows(name: str, values: list[str]) -> bytes:
-    """A result with one column of texts."""
+    """Encode a result with one text column."""
     column = _string("system_auth") + _string("roles") + _string(name) + struct.pack(">H", 0x0D)
     cells = b"".join(struct.pack(">I", len(value.encode())) + value.encode() for value in values)
     return struct.pack(">III", 2, 1, 1) + column + struct.pack(">I", len(values)) + cells

@@ -1,5 +1,7 @@
-"""What every database has to do. A subclass has the fixtures ``settings``, those of a connection, ``server``, and
-``create``, its creation statements."""
+"""Conformance tests that every database plugin must pass.
+
+A subclass provides the fixtures ``settings`` (connection settings), ``server`` and ``create`` (creation statements).
+"""
 
 from __future__ import annotations
 
@@ -15,15 +17,15 @@ from caveau.tests.server.harness import Server
 
 HOUR = 3600.0
 NASTY = ["""a"b'c""", "a\\", "a;--", "a b", "{{password}}", "$$", "ä"]
-"""Names and passwords that people can cause, with special characters of SQL."""
+"""User-controlled names and passwords that contain SQL metacharacters."""
 
 
 class Conformance:
     impossible: frozenset[str] = frozenset()
-    """Texts that the database does not accept as names."""
+    """Strings that the database does not accept as names."""
     plugin: str
     change: bytes
-    """How to recognize a change of a password in what is sent to the database, as a regular expression."""
+    """A regular expression that matches a password change in the bytes sent to the database."""
 
     async def test_a_user_lives_from_its_creation_to_its_removal(self, server, create):
         await server.verify()
@@ -61,7 +63,7 @@ class Conformance:
                 [*create, "NONSENSE '{{password}}' {{password}}"], "half", Credential("hunter2"), time.time() + HOUR
             )
         assert "hunter2" not in str(failed.value)
-        await server.drop((), "half")  # what the engine does then, as not every database undoes statements
+        await server.drop((), "half")  # the engine does this too, because not every database rolls back statements
         assert not await server.exists("half")
 
     async def test_only_existing_users_get_passwords(self, server):
@@ -72,18 +74,18 @@ class Conformance:
 
     @pytest.mark.parametrize("path", ["rotate-role/app", "rotate-root/db"])
     async def test_no_password_is_lost_with_the_answer_to_its_change(self, settings, server, create, path):
-        """The connection ends after the change was sent, and the database gets it much later."""
+        """The connection drops after the change is sent, and the database receives it much later."""
         caveau = await Server().start(("database",))
         first, root = "First-password", (settings["username"], settings["password"])
         await server.create(create, "kept", Credential(first), time.time() + HOUR)
 
-        async def checked() -> DatabaseServer:
-            """Log in with what Caveau knows, as the root user and as the other one."""
+        async def check_logins() -> DatabaseServer:
+            """Log in with the stored passwords of the root user and the static user, and return the connection."""
             await caveau.call("update", "database/reset/db")
-            _, found = await caveau.tenant.router.get("database/").engine.connect("db")
-            shown = (await caveau.call("read", "database/static-creds/app")).data
-            assert await found.accepts("kept", shown["password"])
-            return found
+            _, connected = await caveau.tenant.router.get("database/").engine.connect("db")
+            creds = (await caveau.call("read", "database/static-creds/app")).data
+            assert await connected.accepts("kept", creds["password"])
+            return connected
 
         async with Cutting(settings, self.change) as proxy:
             connection = {"plugin_name": self.plugin, "allowed_roles": "*", **proxy.settings}
@@ -96,12 +98,12 @@ class Conformance:
                 await caveau.call("update", f"database/{path}")
             await tried_again(caveau)
             await proxy.deliver()
-            await checked()
+            await check_logins()
             caveau.clock.advance(900)
             await caveau.reap()
-            through = await checked()
-            assert not await through.accepts(*(("kept", first) if path == "rotate-role/app" else root))
-            await through.set_credential((), root[0], Credential(root[1]))  # other tests need it
+            root_connection = await check_logins()
+            assert not await root_connection.accepts(*(("kept", first) if path == "rotate-role/app" else root))
+            await root_connection.set_credential((), root[0], Credential(root[1]))  # other tests need it
             await caveau.seal()
         await server.drop((), "kept")
 
@@ -121,10 +123,10 @@ class ConformanceWithStatements(Conformance):
 
 
 async def tried_again(caveau: Server) -> None:
-    """Return when Caveau has tried to complete the work that was interrupted."""
-    with contextlib.suppress(NotFound):  # there is none any more
+    """Wait until Caveau has retried the interrupted work at least once."""
+    with contextlib.suppress(NotFound):  # no intents are left
         while True:
             intents = (await caveau.call("list", "sys/intents")).data["key_info"]
-            if all(each["failures"] for each in intents.values()):
+            if all(intent["failures"] for intent in intents.values()):
                 return
             await asyncio.sleep(0.01)

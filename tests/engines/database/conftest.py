@@ -1,4 +1,4 @@
-"""A server in this process with the database engine at ``database/``, and a real PostgreSQL."""
+"""Fixtures for an in-process server with the database engine at ``database/``, and for a real PostgreSQL."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from caveau.tests.server.harness import Server
 
 PLUGIN = "postgresql-database-plugin"
 CREATE = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
-open_server.__globals__["_plugin"](PLUGIN)  # importing reads files, which no test may do on the loop
+open_server.__globals__["_plugin"](PLUGIN)  # importing reads files, which tests must not do on the event loop
 
 
 class Databases:
-    """What tests do with both. ``root``: a user of the database that may only create others."""
+    """Test harness for the mounted engine and PostgreSQL. ``root`` is a database user that may only create users."""
 
     def __init__(self, server: Server, cluster: Cluster, root: str) -> None:
         self.server, self.cluster, self.root = server, cluster, root
 
-    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **more: Any) -> Any:
-        response = await self.server.call(op, f"database/{path}", {**(data or {}), **more})
+    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Any:
+        response = await self.server.call(op, f"database/{path}", {**(data or {}), **fields})
         return response.data
 
-    async def configure(self, name: str = "pg", **more: Any) -> None:
+    async def configure(self, name: str = "pg", **fields: Any) -> None:
         url = self.cluster.url("postgres", "{{username}}", "{{password}}")
         settings = {"plugin_name": PLUGIN, "connection_url": url, "username": self.root, "password": "first"}
-        await self("update", f"config/{name}", {**settings, "allowed_roles": "*", **more})
+        await self("update", f"config/{name}", {**settings, "allowed_roles": "*", **fields})
 
     async def sql(self, statement: str) -> list[Any]:
         connection = await asyncpg.connect(self.cluster.url("postgres"))
@@ -45,7 +45,7 @@ class Databases:
             await connection.close()
 
     async def login(self, username: str, password: str) -> bool:
-        """Whether an application could use the database."""
+        """Return whether the database accepts these credentials."""
         try:
             connection = await asyncpg.connect(
                 host="127.0.0.1", port=self.cluster.port, user=username, password=password, database="postgres"
@@ -56,20 +56,20 @@ class Databases:
         return True
 
     async def works(self, role: str) -> bool:
-        """Whether an application could use what a static role shows. The password may change before it logs in."""
+        """Return whether a static role's credentials work. Retries if the password is rotated before the login."""
         tried = None
-        while (shown := await self("read", f"static-creds/{role}"))["password"] != tried:
-            tried = shown["password"]
-            if await self.login(shown["username"], tried):
+        while (creds := await self("read", f"static-creds/{role}"))["password"] != tried:
+            tried = creds["password"]
+            if await self.login(creds["username"], tried):
                 return True
         return False
 
     async def users(self) -> list[str]:
-        """The users that the engine has created."""
+        """Return the names of the users that the engine has created."""
         return [name for (name,) in await self.sql("SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%'")]
 
     async def settled(self) -> None:
-        """Return when nothing has to be recovered any more."""
+        """Wait until no intents are left to recover."""
         async with asyncio.timeout(120):
             while [key for key in await self.server.plain() if "sys/intent/" in key]:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
@@ -77,7 +77,7 @@ class Databases:
 
 async def started(cluster: Cluster, root: str) -> Databases:
     server = Server()
-    server.clock.now = time.time()  # the database ends users by its own clock
+    server.clock.now = time.time()  # the database expires users by its own clock
     await server.start(("database",))
     return Databases(server, cluster, root)
 
@@ -85,10 +85,10 @@ async def started(cluster: Cluster, root: str) -> Databases:
 @pytest.fixture
 async def databases(postgresql: Cluster) -> AsyncIterator[Databases]:
     root = f"root{time.monotonic_ns()}"
-    found = Databases(None, postgresql, root)  # type: ignore[arg-type]
-    await found.sql(f"CREATE ROLE {root} LOGIN CREATEROLE PASSWORD 'first'")
-    found = await started(postgresql, root)
-    await found.configure()
-    yield found
+    harness = Databases(None, postgresql, root)  # type: ignore[arg-type]
+    await harness.sql(f"CREATE ROLE {root} LOGIN CREATEROLE PASSWORD 'first'")
+    harness = await started(postgresql, root)
+    await harness.configure()
+    yield harness
     with contextlib.suppress(Exception):
-        await found.server.seal()
+        await harness.server.seal()

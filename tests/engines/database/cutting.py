@@ -1,10 +1,10 @@
-"""A TCP proxy before a database, which cuts the connection after a change of a password was sent.
+"""A TCP proxy in front of a database that drops the connection after a password change is sent.
 
-async with Cutting(settings, rb"ALTER ROLE") as proxy:
-    ...                     # with ``proxy.settings``
-    proxy.cutting = True    # each change is kept here, and its connection ends without an answer
+async with DroppingProxy(settings, rb"ALTER ROLE") as proxy:
+    ...                     # connect with ``proxy.settings``
+    proxy.cutting = True    # changes are held back, and their connections close without a response
     ...
-    await proxy.deliver()   # only now the database gets the changes
+    await proxy.deliver()   # only now does the database receive the changes
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ _PORT = re.compile(r"(?<=127\.0\.0\.1:)\d+")
 
 
 class Cutting:
-    """``settings``: of a connection to the database. ``change``: a regular expression for the bytes of a change."""
+    """The proxy for the database connection ``settings``. ``change`` is a regex that matches a password change."""
 
     def __init__(self, settings: Mapping[str, Any], change: bytes) -> None:
         self._change = re.compile(change, re.DOTALL)
         texts = {name: f"127.0.0.1:{value}" if name == "port" else str(value) for name, value in settings.items()}
-        self._port = next(int(found[0]) for text in texts.values() if (found := _PORT.search(text)))
+        self._port = next(int(match[0]) for text in texts.values() if (match := _PORT.search(text)))
         self._direct = settings
         self._links: set[asyncio.Task[None]] = set()
         self._kept: list[tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes]] = []
@@ -48,32 +48,33 @@ class Cutting:
             database.close()
 
     async def deliver(self) -> None:
-        """Send the changes to the database, and wait until it has answered them."""
+        """Send the withheld changes to the database, and wait for its responses."""
         self.cutting = False
         assert self._kept, "no change was sent"
-        for answers, database, change in self._kept:
+        for responses, database, change in self._kept:
             database.write(change)
-            with contextlib.suppress(ConnectionError):  # the client has asked the database to end this connection
-                await answers.read(1)
+            with contextlib.suppress(ConnectionError):  # the client has told the database to terminate this connection
+                await responses.read(1)
 
     async def _link(self, reader: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        """Forward one client connection until it sends a password change, which is withheld."""
         self._links.add(asyncio.current_task())
-        answers, database = await asyncio.open_connection("127.0.0.1", self._port)
-        back = asyncio.create_task(_copy(answers, client))
-        sent, kept = b"", False
+        responses, database = await asyncio.open_connection("127.0.0.1", self._port)
+        response_task = asyncio.create_task(_copy(responses, client))
+        sent, withheld = b"", False
         try:
-            while not kept and (data := await reader.read(1 << 16)):
+            while not withheld and (data := await reader.read(1 << 16)):
                 sent = sent + data if self.cutting else b""
-                if kept := bool(self._change.search(sent)):
-                    self._kept.append((answers, database, data))
+                if withheld := bool(self._change.search(sent)):
+                    self._kept.append((responses, database, data))
                 else:
                     database.write(data)
         except ConnectionError:
             pass
         finally:
-            back.cancel()
+            response_task.cancel()
             client.close()
-            if not kept:
+            if not withheld:
                 database.close()
 
 

@@ -1,7 +1,7 @@
-"""Stands in for Microsoft SQL Server: the parts of its protocol and its language that the plugin needs.
+"""A fake Microsoft SQL Server that implements the parts of the protocol and of T-SQL that the plugin needs.
 
-The protocol is MS-TDS 7.4. A client sends a login, and then batches of SQL. The server answers with tokens. With TLS,
-the handshake is sent inside of packets, and afterwards all packets are sent inside of TLS.
+The protocol is MS-TDS 7.4. A client sends a login and then SQL batches, and the server responds with tokens. With TLS,
+the handshake is sent inside TDS packets, and afterwards all packets are sent inside TLS.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _DEADLOCK = 1205
 _NEEDED = {
     "LOGIN": "ALTER ANY LOGIN", "USER": "ALTER ANY USER", "KILL": "ALTER ANY CONNECTION", "GRANT": "CONTROL SCHEMA",
 }  # fmt: skip
-"""The rights for statements, by their first or second word."""
+"""The permission that a statement requires, by its first or second word."""
 _IN_DATABASE = {"ALTER ANY USER", "CONTROL SCHEMA"}
 
 
@@ -40,7 +40,7 @@ class Session(socketserver.BaseRequestHandler):
     def setup(self) -> None:
         self.number = self.request.fileno()
         self.logins, self.users = self.server.logins, self.server.users
-        self.before: tuple[dict, dict] = {}, {}  # the transaction
+        self.before: tuple[dict, dict] = {}, {}  # the state at the start of the transaction
 
     def handle(self) -> None:
         with suppress(ConnectionError, EOFError, ssl.SSLError):
@@ -92,6 +92,7 @@ class Session(socketserver.BaseRequestHandler):
     # Messages
 
     def greet(self) -> None:
+        """Handle PRELOGIN, and perform the TLS handshake if the server has a TLS context."""
         context = self.server.context
         version, encryption = struct.pack(">BHHBHHB", 0, 11, 6, 1, 17, 1, 0xFF), b"\1" if context else b"\2"
         self.send(version + bytes([16, 0, 0, 0, 0, 0]) + encryption)
@@ -126,13 +127,14 @@ class Session(socketserver.BaseRequestHandler):
         self.send(_change(1, _short(database), _short(_MASTER)) + acknowledgement + _done())
 
     def batch(self, text: str) -> None:
+        """Run a SQL batch, and send its rows or its error."""
         self.server.batches.append(text)
         try:
             rows = self.run(text)
-        except Refused as refused:
-            if refused.number == _DEADLOCK:  # which ends the transaction
+        except Refused as error:
+            if error.number == _DEADLOCK:  # a deadlock rolls back the transaction
                 self.logins, self.users = self.server.logins, self.server.users
-            self.send(_error(refused.number, str(refused)) + _done(2))
+            self.send(_error(error.number, str(error)) + _done(2))
             return
         if rows is None:
             self.send(_done())
@@ -141,17 +143,21 @@ class Session(socketserver.BaseRequestHandler):
         cells = b"".join(b"\xd1" + struct.pack("<H", 2 * len(row)) + row.encode("utf-16-le") for row in rows)
         self.send(b"\x81" + column + cells + _done(0x10, len(rows)))
 
-    def may(self, right: str) -> bool:
-        """Whether the client has a right in the current database. Root users have none in master."""
-        there = self.database != _MASTER or right not in _IN_DATABASE
-        return there and right in self.server.rights.get(self.user, ())
+    def may(self, permission: str) -> bool:
+        """Return whether the client has a permission in the current database.
+
+        Root users have no database-level permissions in master.
+        """
+        in_scope = self.database != _MASTER or permission not in _IN_DATABASE
+        return in_scope and permission in self.server.rights.get(self.user, ())
 
     def sees_users(self) -> bool:
         return self.may("ALTER ANY USER") or self.may("VIEW ANY DEFINITION")
 
     def transaction(self, kind: int) -> None:
+        """Begin, commit or roll back a transaction, depending on the request type ``kind``."""
         server, number = self.server, struct.pack("<BQ", 8, 1)
-        if kind == 5:  # others do not see what it changes before it ends
+        if kind == 5:  # begin; other sessions do not see the changes until the commit
             self.before = dict(server.logins), dict(server.users)
             self.logins, self.users = map(dict, self.before)
             self.send(_change(8, number, b"\0") + _done())
@@ -183,15 +189,15 @@ class Session(socketserver.BaseRequestHandler):
         user = self.database, name
         match " ".join(shape):
             case "SELECT name FROM sys . server_principals WHERE name = ''":
-                return [each for each in self.logins if each == name and self.may("ALTER ANY LOGIN")]
+                return [login for login in self.logins if login == name and self.may("ALTER ANY LOGIN")]
             case "SELECT name FROM sys . database_principals WHERE name = ''":
-                return [name for each in self.users if each == user and self.sees_users()]
+                return [name for key in self.users if key == user and self.sees_users()]
             case text if text.startswith("SELECT name FROM sys . database_principals WHERE sid = SUSER_SID ( '' )"):
-                may = "fn_my_permissions" not in text or self.may(values[2])
-                return [name for each in self.users if each == user and may and self.sees_users()]
+                permitted = "fn_my_permissions" not in text or self.may(values[2])
+                return [name for key in self.users if key == user and permitted and self.sees_users()]
             case "SELECT session_id FROM sys . dm_exec_sessions WHERE original_login_name = ''":
                 seen = server.sessions if self.may("VIEW SERVER STATE") else {self.number: self}
-                return [str(number) for number, each in seen.items() if each.user == name]
+                return [str(number) for number, session in seen.items() if session.user == name]
             case text if text.startswith("SELECT name FROM sys . databases WHERE HAS_DBACCESS ( name ) = 1"):
                 return [_MASTER, "shop"]
             case "USE []" | "USE shop":
@@ -201,7 +207,7 @@ class Session(socketserver.BaseRequestHandler):
             case "CREATE LOGIN [] WITH PASSWORD = ''" if name not in self.logins:
                 self.logins[name] = values[1]
             case "DROP LOGIN []" if name in self.logins:
-                if any(each.user == name for each in server.sessions.values()):
+                if any(session.user == name for session in server.sessions.values()):
                     raise Refused(15434, f"Could not drop login '{name}' as the user is currently logged in.")
                 del self.logins[name]
             case "CREATE USER [] FOR LOGIN []":
@@ -224,38 +230,42 @@ class Session(socketserver.BaseRequestHandler):
 
 
 def _merge(shared: dict, before: dict, changed: dict) -> None:
-    """Make the changes of a transaction for everybody."""
+    """Apply the changes of a transaction to the shared state."""
     for name in before.keys() - changed.keys():
         shared.pop(name, None)
     shared.update({name: value for name, value in changed.items() if name not in before or before[name] != value})
 
 
 def _is_complex(password: str) -> bool:
-    """The policy of Windows, which SQL Server applies to its logins by default."""
+    """Check the Windows password policy, which SQL Server applies to logins by default."""
     kinds = ("[a-z]", "[A-Z]", "[0-9]", "[^a-zA-Z0-9]")
     return len(password) >= 8 and sum(bool(re.search(kind, password)) for kind in kinds) >= 3
 
 
 def _short(text: str) -> bytes:
+    """Encode a string with a one-byte length (B_VARCHAR)."""
     return bytes([len(text)]) + text.encode("utf-16-le")
 
 
 def _change(kind: int, new: bytes, old: bytes) -> bytes:
+    """Encode an ENVCHANGE token."""
     return b"\xe3" + struct.pack("<HB", 1 + len(new) + len(old), kind) + new + old
 
 
 def _error(number: int, message: str) -> bytes:
+    """Encode an ERROR token."""
     body = struct.pack("<IBBH", number, 1, 14, len(message)) + message.encode("utf-16-le")
     body += _short("server") + _short("") + struct.pack("<I", 1)
     return b"\xaa" + struct.pack("<H", len(body)) + body
 
 
 def _done(status: int = 0, rows: int = 0) -> bytes:
+    """Encode a DONE token."""
     return b"\xfd" + struct.pack("<HHQ", status, 0, rows)
 
 
 class SqlServer(socketserver.ThreadingTCPServer):
-    """A server with the databases master and shop. With a context, it has TLS."""
+    """A server with the databases master and shop. It uses TLS if ``context`` is given."""
 
     daemon_threads = True
     block_on_close = False
@@ -264,8 +274,9 @@ class SqlServer(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), Session)
         self.port, self.context = self.server_address[1], context
         self.logins = {"root": "First-root"}  # with their passwords
-        self.users = {("shop", "owner"): "First-root"}  # by database and name; those of logins have no password
-        # What the manual gives to root users. Without them, the real server hides others, or refuses.
+        self.users = {("shop", "owner"): "First-root"}  # by database and name; users mapped to logins have no password
+        # The permissions that the documentation grants to root users. Without them, the real server hides other users
+        # or denies access.
         on_server = {"ALTER ANY LOGIN", "ALTER ANY CONNECTION", "VIEW SERVER STATE"}
         self.rights = {"root": on_server | _IN_DATABASE, "owner": _IN_DATABASE}
         self.sessions: dict[int, Session] = {}

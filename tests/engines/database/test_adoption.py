@@ -1,4 +1,4 @@
-"""Users of a real database go on when the roles of Vault and OpenBao are taken over."""
+"""Tests that users of a real database keep working after roles are migrated from Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -56,16 +56,16 @@ class OldDatabase(Databases):
 
 @pytest.fixture
 async def old(postgresql: Cluster):
-    found = await OldDatabase(Server(), postgresql, f"root{time.monotonic_ns()}").start()
-    yield found
-    await found.server.core.stop()
+    harness = await OldDatabase(Server(), postgresql, f"root{time.monotonic_ns()}").start()
+    yield harness
+    await harness.server.core.stop()
 
 
 async def test_a_static_role_keeps_its_password_until_its_rotation_is_due(old):
     assert not (await old.adopt()).left
-    shown = await old("read", "static-creds/app")
-    assert (shown["username"], shown["password"], shown["rotation_period"]) == (old.app, "of-app", 24 * HOUR)
-    assert HOUR - 60 <= shown["ttl"] <= HOUR
+    creds = await old("read", "static-creds/app")
+    assert (creds["username"], creds["password"], creds["rotation_period"]) == (old.app, "of-app", 24 * HOUR)
+    assert HOUR - 60 <= creds["ttl"] <= HOUR
     connection = await old("read", "config/shop")
     assert (connection["rotation_period"], connection["skip_static_role_import_rotation"]) == (24 * HOUR, True)
     old.server.clock.advance(HOUR + 1)
@@ -102,20 +102,20 @@ async def test_roles_create_users_and_old_leases_remove_theirs(old):
         "credential_config": None, "static_account": None,
     }  # fmt: skip
     assert not (await old.adopt(**{"role/web": role})).left
-    made = (await old.server.call("read", "database/creds/web")).data
-    assert await old.login(made["username"], made["password"])
+    creds = (await old.server.call("read", "database/creds/web")).data
+    assert await old.login(creds["username"], creds["password"])
     engine = old.server.tenant.router.get("database/").engine
     internal = {
-        "secret_type": "creds", "username": made["username"], "role": "web", "db_name": "shop",
+        "secret_type": "creds", "username": creds["username"], "role": "web", "db_name": "shop",
         "revocation_statements": None,
     }  # fmt: skip
     kind, internal = engine.adopted_lease("creds", internal)
     await engine.revoke(None, Lease(kind, internal=internal))
-    assert not await old.login(made["username"], made["password"])
+    assert not await old.login(creds["username"], creds["password"])
 
 
 async def test_an_unknown_kind_of_database_is_reported_but_kept(old):
     other = {"plugin_name": "oracle-database-plugin", "connection_details": {"username": "x", "password": "made-up"}}
     report = await old.adopt(**{"config/other": other})
-    assert [each.path for each in report.left] == ["database/config/other"]
+    assert [item.path for item in report.left] == ["database/config/other"]
     assert (await old("read", "config/other"))["plugin_name"] == "oracle-database-plugin"

@@ -1,4 +1,4 @@
-"""How databases are reached: only what works is stored, and no password is shown."""
+"""Tests for database connections: only working settings are stored, and passwords are never returned."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ async def test_a_password_from_a_file_that_ends_in_a_newline(databases):
 
 
 async def test_settings_are_shown_as_they_were_written(databases):
-    """Terraform and Salt compare them with what they want, and would otherwise write them at every run."""
+    """Terraform and Salt compare them with the desired state, and would otherwise rewrite them on every run."""
     written = {"max_open_connections": 3, "max_idle_connections": 2, "max_connection_lifetime": "5s"}
-    answer = await databases.server.call("update", "database/config/pg", written)
-    assert not answer.warnings
+    response = await databases.server.call("update", "database/config/pg", written)
+    assert not response.warnings
     assert written.items() <= (await databases("read", "config/pg"))["connection_details"].items()
     details = {"tls_ca": "a", "tls_certificate": "b", "private_key": "c", "tls_certificate_key": "d", "pem_bundle": "e"}
-    shown = Connection(details=details).wire()["connection_details"]
-    assert shown == {"tls_ca": "a", "tls_certificate": "b", "tls_certificate_key": "d"}
+    details_read = Connection(details=details).wire()["connection_details"]
+    assert details_read == {"tls_ca": "a", "tls_certificate": "b", "tls_certificate_key": "d"}
 
 
 async def test_a_password_with_the_escapes_of_a_url(databases):
@@ -40,10 +40,10 @@ async def test_a_password_with_the_escapes_of_a_url(databases):
 
 
 async def test_a_connection_is_shown_without_its_password(databases):
-    shown = await databases("read", "config/pg")
-    assert shown["plugin_name"] == PLUGIN
-    assert shown["connection_details"]["username"] == databases.root
-    assert "first" not in str(shown)
+    config = await databases("read", "config/pg")
+    assert config["plugin_name"] == PLUGIN
+    assert config["connection_details"]["username"] == databases.root
+    assert "first" not in str(config)
     assert await databases("list", "config") == {"keys": ["pg"]}
 
 
@@ -78,16 +78,16 @@ async def test_what_does_not_work_is_not_stored(databases, settings, message):
 
 
 async def test_unknown_settings_are_reported(databases):
-    answer = await databases.server.call("update", "database/config/pg", {"max_open_conections": 8})
-    assert answer.warnings == ["Endpoint ignored these unrecognized parameters: [max_open_conections]"]
+    response = await databases.server.call("update", "database/config/pg", {"max_open_conections": 8})
+    assert response.warnings == ["Endpoint ignored these unrecognized parameters: [max_open_conections]"]
 
 
 async def test_a_connection_that_is_not_verified_may_lack_its_password(databases):
-    """As after applying the files of an export, which has no secrets."""
+    """This happens when an export, which contains no secrets, is applied."""
     url = f"postgres://{{{{username}}}}:{{{{password}}}}@{NOWHERE}/x"
     connection = {"plugin_name": PLUGIN, "connection_url": url, "username": "a", "verify_connection": False}
-    answer = await databases.server.call("update", "database/config/other", connection)
-    assert answer.warnings == ["password is missing: the database cannot be used without it"]
+    response = await databases.server.call("update", "database/config/other", connection)
+    assert response.warnings == ["password is missing: the database cannot be used without it"]
     assert (await databases.server.call("read", "database/config/other")).data["verify_connection"] is False
 
 
@@ -101,8 +101,8 @@ async def test_changes_are_verified_as_the_connection_was(databases):
 
 async def test_a_password_in_the_url_cannot_be_rotated(databases):
     url = databases.cluster.url("postgres", databases.root, "first")
-    answer = await databases.server.call("update", "database/config/pg", {"connection_url": url})
-    assert "use a templated url" in answer.warnings[0]
+    response = await databases.server.call("update", "database/config/pg", {"connection_url": url})
+    assert "use a templated url" in response.warnings[0]
     with pytest.raises(InvalidRequest, match="unable to rotate root credentials"):
         await databases("update", "rotate-root/pg")
     assert "first" not in str(await databases("read", "config/pg"))
@@ -175,10 +175,10 @@ async def test_deleting_a_connection_logs_the_root_user_out(databases):
 
 
 async def test_a_namespace_learns_nothing_about_the_files_of_the_server(tmp_path):
-    """It can give the text of a certificate, or the path of a file that the operator allows."""
-    authority = await asyncio.to_thread(Authority, tmp_path)
-    pair = await asyncio.to_thread(authority.issue, "client")
-    texts = [await asyncio.to_thread(path.read_text) for path in (authority.pem, pair.cert, pair.key)]
+    """A namespace can pass a certificate as text, or the path of a file that the operator allows."""
+    ca = await asyncio.to_thread(Authority, tmp_path)
+    pair = await asyncio.to_thread(ca.issue, "client")
+    texts = [await asyncio.to_thread(path.read_text) for path in (ca.pem, pair.cert, pair.key)]
     server = await Server(namespace_files_directory=str(tmp_path)).start(("database",))
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/mounts/database", {"type": "database"}, namespace="team/")
@@ -191,15 +191,15 @@ async def test_a_namespace_learns_nothing_about_the_files_of_the_server(tmp_path
         }  # fmt: skip
         await server.call("update", "database/config/search", settings, namespace=namespace)
 
-    refusals = set()
+    messages = set()
     for path in ("/etc/passwd", "/nonexistent", "/", tmp_path / "missing", f"{tmp_path}/../{tmp_path.name}/ca.pem"):
         with pytest.raises(InvalidRequest) as refused:
             await configure("team/", path)
-        refusals.add(str(refused.value))
-    assert len(refusals) == 1
-    await configure("team/", authority.pem, pair.cert, pair.key)
+        messages.add(str(refused.value))
+    assert len(messages) == 1
+    await configure("team/", ca.pem, pair.cert, pair.key)
     await configure("team/", *texts)
-    shown = (await server.call("read", "database/config/search", namespace="team/")).data["connection_details"]
-    assert (shown["client_cert"], "client_key" in shown) == (texts[1], False)
+    details = (await server.call("read", "database/config/search", namespace="team/")).data["connection_details"]
+    assert (details["client_cert"], "client_key" in details) == (texts[1], False)
     await configure("", f"{tmp_path}/../{tmp_path.name}/ca.pem")
     await server.seal()

@@ -1,5 +1,7 @@
-"""Users without passwords: with client certificates on a real PostgreSQL, and with RSA keys on a small stand-in, as
-none of the databases has them."""
+"""Tests for credential types other than passwords.
+
+Client certificates use a real PostgreSQL. RSA keys use a small fake, because no built-in database supports them.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +33,8 @@ def authority(tmp_path_factory):
 @pytest.fixture(scope="module")
 def certified(postgresql, authority):
     """PostgreSQL with TLS, where members of the group ``certified`` log in with certificates."""
-    data, own = postgresql.directory / "data", authority.issue("server")
-    for source, name in ((own.cert, "server.crt"), (own.key, "server.key"), (authority.pem, "ca.pem")):
+    data, server_pair = postgresql.directory / "data", authority.issue("server")
+    for source, name in ((server_pair.cert, "server.crt"), (server_pair.key, "server.key"), (authority.pem, "ca.pem")):
         shutil.copyfile(source, data / name)
         (data / name).chmod(0o600)
         shutil.chown(data / name, data.owner())
@@ -58,11 +60,11 @@ async def test_a_user_logs_in_with_a_certificate(databases, certified, authority
     create = 'CREATE ROLE "{{name}}" LOGIN IN ROLE certified'
     role = {"db_name": "pg", "credential_type": "client_certificate", "credential_config": config}
     await databases("update", "roles/web", role, creation_statements=create, default_ttl="1h")
-    shown = (await databases("read", "roles/web"))["credential_config"]
-    assert (shown["key_bits"], shown["signature_bits"]) == (256, 256)
-    assert "ca_private_key" not in shown
-    answer = await databases.server.call("read", "database/creds/web")
-    user = answer.data
+    stored_config = (await databases("read", "roles/web"))["credential_config"]
+    assert (stored_config["key_bits"], stored_config["signature_bits"]) == (256, 256)
+    assert "ca_private_key" not in stored_config
+    response = await databases.server.call("read", "database/creds/web")
+    user = response.data
     assert user["private_key_type"] == "ec"
     certificate = x509.load_pem_x509_certificate(user["client_certificate"].encode())
     assert abs(certificate.not_valid_after_utc.timestamp() - databases.server.clock.now - 3600) < 10
@@ -78,8 +80,8 @@ async def test_a_user_logs_in_with_a_certificate(databases, certified, authority
     with pytest.raises(asyncpg.InvalidAuthorizationSpecificationError):
         await login("caveau")
     with pytest.raises(InvalidRequest, match="not renewable"):  # the certificate could not be extended
-        await databases.server.call("update", "sys/leases/renew", {"lease_id": answer.lease_id})
-    await databases.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+        await databases.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id})
+    await databases.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
     with pytest.raises(asyncpg.InvalidAuthorizationSpecificationError):
         await login(user["username"])
 
@@ -95,9 +97,9 @@ async def test_the_root_user_logs_in_with_a_certificate(databases, certified, au
         "password": "",
     }
     await databases("update", "config/pg", settings)
-    shown = (await databases("read", "config/pg"))["connection_details"]
-    assert shown["tls_certificate"] == settings["tls_certificate"]
-    assert "private_key" not in shown
+    details = (await databases("read", "config/pg"))["connection_details"]
+    assert details["tls_certificate"] == settings["tls_certificate"]
+    assert "private_key" not in details
     other = await asyncio.to_thread(authority.issue, "someone")
     settings["tls_certificate"] = await asyncio.to_thread(other.cert.read_text)
     with pytest.raises(InvalidRequest, match="the client's certificate and its key"):
@@ -204,8 +206,8 @@ async def test_a_database_without_rsa_keys_refuses_them(databases):
 async def test_settings_without_effect_get_a_warning(databases):
     await databases.sql("CREATE ROLE quiet LOGIN")
     await databases.sql(f"GRANT quiet TO {databases.root} WITH ADMIN OPTION")
-    for path, more in (("roles/web", {}), ("static-roles/app", {"username": "quiet", "rotation_period": "1h"})):
-        role = {"db_name": "pg", "credential_config": {"password_polcy": "x"}, **more}
-        answer = await databases.server.call("update", f"database/{path}", role)
-        assert "[password_polcy]; password has password_policy" in answer.warnings[0]
+    for path, extra in (("roles/web", {}), ("static-roles/app", {"username": "quiet", "rotation_period": "1h"})):
+        role = {"db_name": "pg", "credential_config": {"password_polcy": "x"}, **extra}
+        response = await databases.server.call("update", f"database/{path}", role)
+        assert "[password_polcy]; password has password_policy" in response.warnings[0]
         assert "credential_config" not in await databases("read", path)

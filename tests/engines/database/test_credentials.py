@@ -1,4 +1,4 @@
-"""Users of a real database that live as long as their leases."""
+"""Tests for dynamic credentials, against a real database."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from caveau.tests.peers import NOWHERE
 
 @pytest.fixture
 async def issue(databases):
-    """Creates a user with the role ``web``, and returns the response."""
+    """Return a function that reads credentials of the role ``web`` and returns the response."""
     await databases("update", "roles/web", db_name="pg", creation_statements=CREATE, default_ttl="1h", max_ttl="3h")
 
-    async def read(**more):
-        return await databases.server.call("read", "database/creds/web", **more)
+    async def read(**kwargs):
+        return await databases.server.call("read", "database/creds/web", **kwargs)
 
     return read
 
 
 async def test_a_user_ends_with_its_lease(databases, issue):
-    answer = await issue()
-    user = answer.data
+    response = await issue()
+    user = response.data
     assert user["username"].startswith("v-root-web-")
     assert await databases.login(user["username"], user["password"])
     databases.server.clock.advance(3601)
@@ -40,30 +40,30 @@ async def test_statements_can_be_encoded(databases, issue):
     dropped = base64.b64encode(b'DROP ROLE "{{name}}";').decode()
     await databases.sql(f"GRANT pg_monitor TO {databases.root} WITH ADMIN OPTION")
     await databases("update", "roles/web", creation_statements=created, revocation_statements=dropped)
-    answer = await issue()
-    assert await databases.login(answer.data["username"], answer.data["password"])
-    await databases.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-    assert answer.data["username"] not in await databases.users()
+    response = await issue()
+    assert await databases.login(response.data["username"], response.data["password"])
+    await databases.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert response.data["username"] not in await databases.users()
 
 
 async def test_renewal_reaches_the_database(databases, issue):
-    answer = await issue()
-    until = f"SELECT extract(epoch FROM rolvaliduntil) FROM pg_roles WHERE rolname = '{answer.data['username']}'"
+    response = await issue()
+    until = f"SELECT extract(epoch FROM rolvaliduntil) FROM pg_roles WHERE rolname = '{response.data['username']}'"
     ((before,),) = await databases.sql(until)
-    await databases.server.call("update", "sys/leases/renew", {"lease_id": answer.lease_id, "increment": "2h"})
+    await databases.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id, "increment": "2h"})
     ((after,),) = await databases.sql(until)
     assert (round(before - int(databases.server.clock.now)), after - before) == (3605, 3600)
-    await databases.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-    assert answer.data["username"] not in await databases.users()
+    await databases.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert response.data["username"] not in await databases.users()
 
 
 async def test_a_role_that_is_not_allowed_any_more_renews_nothing(databases, issue):
-    answer = await issue()
+    response = await issue()
     await databases("update", "config/pg", allowed_roles="other")
     with pytest.raises(InvalidRequest, match='"web" is not an allowed role'):
-        await databases.server.call("update", "sys/leases/renew", {"lease_id": answer.lease_id})
-    await databases.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-    assert answer.data["username"] not in await databases.users()
+        await databases.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id})
+    await databases.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert response.data["username"] not in await databases.users()
 
 
 @pytest.mark.parametrize(("path", "work"), [("renew", "extend"), ("revoke", "drop")])
@@ -74,20 +74,20 @@ async def test_a_role_may_be_changed_during_the_work_for_a_lease(databases, issu
         await databases("update", "roles/web", max_ttl="4h")
         await real(*arguments)
 
-    answer = await issue()
+    response = await issue()
     with monkeypatch.context() as patch:
         patch.setattr(PostgreSql, work, meanwhile)
-        await databases.server.call("update", f"sys/leases/{path}", {"lease_id": answer.lease_id, "sync": True})
+        await databases.server.call("update", f"sys/leases/{path}", {"lease_id": response.lease_id, "sync": True})
     await databases.server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
 
 
 async def test_what_a_person_is_called_is_no_statement(databases, issue):
     await databases("update", "config/pg", username_template="{{.DisplayName}}{{random 20}}")
     token = await databases.server.token(["root"], display_name='x"; DROP ROLE caveau; --')
-    answer = await issue(token=token)
-    assert await databases.login(answer.data["username"], answer.data["password"])
+    response = await issue(token=token)
+    assert await databases.login(response.data["username"], response.data["password"])
     await databases.server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
-    assert not await databases.login(answer.data["username"], answer.data["password"])
+    assert not await databases.login(response.data["username"], response.data["password"])
 
 
 async def test_an_existing_user_is_neither_taken_nor_removed(databases, issue):
@@ -98,12 +98,12 @@ async def test_an_existing_user_is_neither_taken_nor_removed(databases, issue):
 
 
 async def test_two_requests_for_the_same_name(databases, issue):
-    """The one that fails leaves the user of the other."""
+    """The request that fails must not remove the user that the other one created."""
     await databases("update", "config/pg", username_template=f"same_{databases.root}")
-    answers = await asyncio.gather(issue(), issue(), return_exceptions=True)
-    (made,) = (each for each in answers if not isinstance(each, Exception))
+    responses = await asyncio.gather(issue(), issue(), return_exceptions=True)
+    (created,) = (response for response in responses if not isinstance(response, Exception))
     await databases.settled()
-    assert await databases.login(made.data["username"], made.data["password"])
+    assert await databases.login(created.data["username"], created.data["password"])
     await databases.server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
 
 
@@ -128,7 +128,7 @@ async def test_a_user_is_removed_if_its_lease_cannot_be_stored(databases, issue,
         with pytest.raises(InvalidRequest, match="no lease"):
             await issue()
     await tried_again(databases.server)
-    await databases("update", "roles/web", rollback_statements="")  # wrong ones can be corrected
+    await databases("update", "roles/web", rollback_statements="")  # wrong statements can be corrected
     databases.server.clock.advance(900)
     await databases.server.reap()
     await databases.settled()
@@ -137,31 +137,31 @@ async def test_a_user_is_removed_if_its_lease_cannot_be_stored(databases, issue,
 
 async def test_statements_of_a_role_can_be_corrected_to_end_its_users(databases, issue):
     await databases("update", "roles/web", revocation_statements="DROP ROLE nobody_of_this_name")
-    answer = await issue()
-    revoke = {"lease_id": answer.lease_id, "sync": True}
+    response = await issue()
+    revoke = {"lease_id": response.lease_id, "sync": True}
     with pytest.raises(CaveauError, match="nobody_of_this_name"):
         await databases.server.call("update", "sys/leases/revoke", revoke)
     await databases("update", "roles/web", revocation_statements='DROP ROLE "{{name}}"')
     await databases.server.call("update", "sys/leases/revoke", revoke)
-    assert answer.data["username"] not in await databases.users()
+    assert response.data["username"] not in await databases.users()
 
 
 async def test_statements_for_another_database_do_not_end_users_of_the_old_one(databases, issue):
-    answer = await issue()
+    response = await issue()
     await databases.configure("new")
     await databases("update", "roles/web", db_name="new", revocation_statements="DROP ROLE nobody_of_this_name")
-    await databases.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-    assert answer.data["username"] not in await databases.users()
+    await databases.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert response.data["username"] not in await databases.users()
 
 
 async def test_a_database_that_is_gone_does_not_keep_its_mount(databases, issue):
-    answer = await issue()
+    response = await issue()
     await databases("update", "config/pg", connection_url=f"postgres://a@{NOWHERE}/x", verify_connection=False)
     with pytest.raises(CaveauError):
         await databases.server.call("delete", "sys/mounts/database")
     await databases.server.call("update", "sys/leases/revoke-force/database")
     await databases.server.call("delete", "sys/mounts/database")
-    await databases.sql(f'DROP ROLE "{answer.data["username"]}"')
+    await databases.sql(f'DROP ROLE "{response.data["username"]}"')
 
 
 async def test_only_allowed_roles(databases, issue):
@@ -173,12 +173,12 @@ async def test_only_allowed_roles(databases, issue):
 
 
 async def test_many_at_once_share_the_connections(databases, issue):
-    answers = await asyncio.gather(*(issue() for _ in range(20)))
+    responses = await asyncio.gather(*(issue() for _ in range(20)))
     ((used,),) = await databases.sql(f"SELECT count(*) FROM pg_stat_activity WHERE usename = '{databases.root}'")
     assert used <= 4
-    assert len({answer.data["username"] for answer in answers}) == 20
+    assert len({response.data["username"] for response in responses}) == 20
     await databases.server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
-    assert not {answer.data["username"] for answer in answers} & set(await databases.users())
+    assert not {response.data["username"] for response in responses} & set(await databases.users())
 
 
 async def test_passwords_follow_the_policy(databases, issue):
@@ -194,7 +194,7 @@ async def test_a_name_that_is_too_long_for_the_database_is_shortened(databases, 
     await databases("update", "config/pg", username_template="{{.RoleName}}-é" + "x" * 80 + "{{random 8}}")
     first, second = await issue(), await issue()
     assert "shortened to 63 bytes" in first.warnings[0]
-    for answer in (first, second):
-        assert await databases.login(answer.data["username"], answer.data["password"])
-        await databases.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-        assert not await databases.sql(f"SELECT 1 FROM pg_roles WHERE rolname = '{answer.data['username']}'")
+    for response in (first, second):
+        assert await databases.login(response.data["username"], response.data["password"])
+        await databases.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+        assert not await databases.sql(f"SELECT 1 FROM pg_roles WHERE rolname = '{response.data['username']}'")

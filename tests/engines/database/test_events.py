@@ -1,4 +1,4 @@
-"""Events about databases: those who may read a secret learn at once that it has changed."""
+"""Tests for database events, which notify subscribers who can read a secret that it has changed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
 
-# as HashiCorp's documentation of the operator has it, for static and dynamic credentials
+# The policy from HashiCorp's documentation of the Vault Secrets Operator, for static and dynamic credentials.
 OPERATOR = """
 path "sys/mounts/*" { capabilities = ["read"] }
 path "database/*" { capabilities = ["read", "list", "subscribe"] subscribe_event_types = ["database*", "lease*"] }
@@ -32,13 +32,14 @@ async def user(databases):
 
 
 def about(type_, path, data_path="", modified="true", **details):
-    """An event as ``told`` returns it."""
-    places = {"path": f"database/{path}", "data_path": f"database/{data_path or path}"}
-    return f"database/{type_}", {**places, "operation": type_, "modified": modified, **details}
+    """Build the expected type and metadata of an event."""
+    paths = {"path": f"database/{path}", "data_path": f"database/{data_path or path}"}
+    return f"database/{type_}", {**paths, "operation": type_, "modified": modified, **details}
 
 
-def password(type_, name="app", **more):
-    return about(type_, f"rotate-role/{name}", f"static-creds/{name}", name=name, **more)
+def password(type_, name="app", **details):
+    """Build the expected event for the password of a static role."""
+    return about(type_, f"rotate-role/{name}", f"static-creds/{name}", name=name, **details)
 
 
 async def test_settings(databases):
@@ -46,7 +47,7 @@ async def test_settings(databases):
         await databases.configure("other", allowed_roles="web")
         await databases("update", "reset/other")
         await databases("update", f"reload/{PLUGIN}")
-        await databases("update", "reload/mysql-database-plugin")  # there is none
+        await databases("update", "reload/mysql-database-plugin")  # no connection uses this plugin
         for _ in range(2):
             await databases("update", "roles/web", db_name="other", creation_statements=CREATE)
         for _ in range(2):
@@ -79,8 +80,8 @@ async def test_credentials(databases, user):
             databases.server.clock.advance(7201)
             await databases.server.reap()
             await databases("delete", "static-roles/app")
-            found = [orjson.loads(await lines.content.readline())["data"] for _ in range(10)]
-    assert [(each["event_type"], each["event"]["metadata"]) for each in found] == [
+            events = [orjson.loads(await lines.content.readline())["data"] for _ in range(10)]
+    assert [(event["event_type"], event["event"]["metadata"]) for event in events] == [
         about("role-create", "roles/web", name="web"),
         about("creds-create", "creds/web", name="web"),
         password("static-creds-create"),
@@ -125,7 +126,7 @@ async def _unreachable(*_):
 
 
 async def test_a_password_that_is_only_stored_later(databases, user, monkeypatch):
-    """The database has the new password, but its answer was lost."""
+    """The database has the new password, but its response was lost."""
     await databases("update", "static-roles/app", db_name="pg", username=user, rotation_period="1h")
     real = PostgreSql.set_credential
 
@@ -142,8 +143,11 @@ async def test_a_password_that_is_only_stored_later(databases, user, monkeypatch
 
 
 async def test_the_operator_updates_credentials_at_once(databases, user):
-    """What the Vault Secrets Operator does with ``instantUpdates``: it finds out the type of the mount, subscribes to
-    the events of this type and of leases, and reads a secret again after an event about it."""
+    """Act as the Vault Secrets Operator does with ``instantUpdates``.
+
+    It looks up the mount type, subscribes to the events of that type and of leases, and reads a secret again after an
+    event about it.
+    """
     server = databases.server
     await databases("update", "static-roles/app", db_name="pg", username=user, rotation_period="1h")
     await databases("update", "roles/web", db_name="pg", creation_statements=CREATE, default_ttl="1h")
@@ -153,14 +157,14 @@ async def test_the_operator_updates_credentials_at_once(databases, user):
     async with serving(server) as client:
 
         async def read(path):
-            answer = await client.ask("GET", f"/v1/{path}", token=token)
-            assert answer.status == 200
-            return answer.json["data"]
+            response = await client.ask("GET", f"/v1/{path}", token=token)
+            assert response.status == 200
+            return response.json["data"]
 
-        async def changed(subscriber, wanted):
+        async def wait_for_event(subscriber, matches):
             while True:
                 data = (await subscriber.next())["data"]
-                if wanted(data["event_type"], data["plugin_info"]["mount_path"], data["event"]["metadata"]):
+                if matches(data["event_type"], data["plugin_info"]["mount_path"], data["event"]["metadata"]):
                     return
 
         kind = (await read("sys/mounts/database"))["type"]
@@ -171,14 +175,14 @@ async def test_the_operator_updates_credentials_at_once(databases, user):
             static, dynamic = await read("database/static-creds/app"), await read("database/creds/web")
             server.clock.advance(3601)
             await server.reap()
-            await changed(engine, lambda type_, mount, event: (mount, event["name"]) == ("database/", "app"))
+            await wait_for_event(engine, lambda type_, mount, event: (mount, event["name"]) == ("database/", "app"))
             fresh = await read("database/static-creds/app")
             assert fresh["password"] != static["password"]
             assert await databases.login(user, fresh["password"])
-            await changed(leases, lambda type_, mount, event: event["operation"] in ("revoke", "expire"))
+            await wait_for_event(leases, lambda type_, mount, event: event["operation"] in ("revoke", "expire"))
             assert not await databases.login(dynamic["username"], dynamic["password"])
-            again = await read("database/creds/web")
-            assert await databases.login(again["username"], again["password"])
+            reissued = await read("database/creds/web")
+            assert await databases.login(reissued["username"], reissued["password"])
 
 
 async def test_only_about_what_the_subscriber_may_read(databases, user):
@@ -204,7 +208,7 @@ async def test_only_about_what_the_subscriber_may_read(databases, user):
 
 
 async def test_a_connection_is_reset_where_it_is_used(monkeypatch):
-    """In a cluster that is the active node, whichever node gets the request."""
+    """In a cluster, the active node resets the connection, whichever node receives the request."""
     monkeypatch.setattr(subscription, "_CHECK_SECONDS", 0.05)
     async with cluster() as two:
         active, standby = two.nodes

@@ -1,4 +1,4 @@
-"""Caveau is killed while it changes a password. The next start must show the password that the database has."""
+"""Kills Caveau while it rotates a password. After a restart, it must return the password that the database has."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from caveau.tests.killing import Caveau
 
 CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 STEPS = ("before", "done", "answered")
-"""Of a change: the database does not have the new password yet; it has it, but Caveau does not know; Caveau knows."""
+"""The steps of a rotation: before the database gets the change, after it commits, and after Caveau is notified."""
 
 
 class Proxy(socketserver.ThreadingTCPServer):
-    """Stands between Caveau and the database, and kills Caveau at a step of a change."""
+    """A proxy between Caveau and the database that kills Caveau at a chosen step of a rotation."""
 
     daemon_threads = True
 
@@ -30,25 +30,28 @@ class Proxy(socketserver.ThreadingTCPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def reach(self, step):
+        """Kill Caveau if ``step`` is the chosen step."""
         if step == self.step:
             self.step = ""
             os.kill(self.pid, signal.SIGKILL)
 
 
 class Link(socketserver.BaseRequestHandler):
+    """One proxied connection, which reports the steps of a rotation to the proxy."""
+
     def handle(self):
         self.changing = False
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.server.port)) as there:
-            threading.Thread(target=self.answer, args=(there,), daemon=True).start()
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.server.port)) as upstream:
+            threading.Thread(target=self.answer, args=(upstream,), daemon=True).start()
             while data := self.request.recv(1 << 16):
                 if b"ALTER ROLE" in data and b"PASSWORD" in data:
                     self.changing = True
                     self.server.reach("before")
-                there.sendall(data)
+                upstream.sendall(data)
 
-    def answer(self, there):
+    def answer(self, upstream):
         with contextlib.suppress(OSError):
-            while data := there.recv(1 << 16):
+            while data := upstream.recv(1 << 16):
                 done = self.changing and b"COMMIT" in data
                 if done:
                     self.server.reach("done")
@@ -89,19 +92,19 @@ def login(postgresql, user):
 
 
 def kill(caveau, path, step, delay=0.0):
-    """Kill the server at a step of a change, or after a delay in seconds."""
+    """Start a rotation, and kill the server at ``step`` or, without a step, after ``delay`` seconds."""
     caveau.proxy.pid, caveau.proxy.step = caveau.pid, step
     killer = threading.Timer(delay, os.kill, (caveau.pid, signal.SIGKILL))
     if not step:
         killer.start()
-    with contextlib.suppress(OSError):  # no answer
+    with contextlib.suppress(OSError):  # the killed server does not respond
         caveau("POST", path)
     if not step:
         killer.join()
 
 
 def check(caveau, postgresql):
-    """Log in with what the server shows now."""
+    """Log in with the static and dynamic credentials that the server returns now."""
     login(postgresql, caveau("GET", "database/static-creds/app")["data"])
     login(postgresql, caveau("GET", "database/creds/web")["data"])
 
@@ -121,7 +124,7 @@ def test_one_kill_of_each_kind(caveau, postgresql):
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_many_kills(caveau, postgresql):
-    """``CAVEAU_KILLS``: how many."""
+    """``CAVEAU_KILLS`` sets the number of kills."""
     with caveau.run():
         prepare(caveau)
     for number in range(int(os.environ.get("CAVEAU_KILLS", "40"))):

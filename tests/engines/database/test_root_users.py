@@ -1,4 +1,4 @@
-"""Root passwords that change on schedule, while the connection stays in use."""
+"""Tests for scheduled root password rotation while the connection is in use."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ END = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{
 
 
 async def changed(databases):
-    """Whether the root user has another password than in the last call."""
+    """Return whether the root password has changed since the previous call."""
     ((stored,),) = await databases.sql(f"SELECT rolpassword FROM pg_authid WHERE rolname = '{databases.root}'")
     before, databases.stored = getattr(databases, "stored", stored), stored
     return stored != before
@@ -38,7 +38,7 @@ async def test_after_each_period(databases):
         await databases("update", "reset/pg")
     await databases("update", "rotate-root/pg")
     await changed(databases)
-    await pass_time(databases, 3500)  # the period has begun anew
+    await pass_time(databases, 3500)  # the period has restarted
     assert not await changed(databases)
     await databases("update", "config/pg", disable_automated_rotation=True)
     await pass_time(databases, 7200)
@@ -90,7 +90,7 @@ async def test_users_can_be_created_during_a_change(databases):
 
 
 async def test_the_connection_works_until_an_interrupted_change_is_completed(databases, monkeypatch):
-    """The database had the new password when it stopped, and its answer was lost."""
+    """The database stopped after it applied the new password, and its response was lost."""
     await databases("update", "roles/web", db_name="pg", creation_statements=CREATE)
 
     async def lost(_, statements, username, credential):
@@ -111,7 +111,7 @@ async def test_other_settings_are_written_during_a_change(databases, monkeypatch
 
     async def meanwhile(*arguments):
         writing.append(asyncio.create_task(databases("update", "config/pg", allowed_roles="web")))
-        for _ in range(50):  # until it waits for the end of the change
+        for _ in range(50):  # let the write start waiting for the rotation to finish
             await asyncio.sleep(0)
         await real(*arguments)
 

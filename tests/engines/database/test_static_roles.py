@@ -1,4 +1,4 @@
-"""Passwords of existing users: whenever a server dies, an application can log in with what the next one shows."""
+"""Tests for static roles. Whenever a server crashes, the password that the next one returns must work."""
 
 from __future__ import annotations
 
@@ -92,16 +92,16 @@ async def _unreachable(*_):
 
 
 async def test_attempts_at_a_database_that_does_not_answer_leave_one_new_password(databases, app, monkeypatch):
-    """Otherwise, each request for the password would try all of them, and the database could lock the user."""
+    """Otherwise, each read of the password would try all candidates, and the database could lock the user out."""
     tried = []
 
-    async def unanswered(_, statements, username, credential):
+    async def lose_response(_, statements, username, credential):
         tried.append(credential.password)
         raise DatabaseFailed("the connection was lost")
 
     databases.server.clock.advance(3601)
     with monkeypatch.context() as patch:
-        patch.setattr(PostgreSql, "set_credential", unanswered)
+        patch.setattr(PostgreSql, "set_credential", lose_response)
         for _ in range(5):
             await databases.server.reap()
             databases.server.clock.advance(61)
@@ -123,7 +123,7 @@ async def test_deleting_a_role_leaves_the_user_alone(databases, app):
 @pytest.mark.parametrize("moment", ["before", "after"])
 @pytest.mark.parametrize("what", ["static", "root"])
 async def test_a_server_that_dies_locks_nobody_out(databases, app, monkeypatch, what, moment):
-    """``moment``: whether the database has the new password when the server dies."""
+    """``moment`` is whether the server crashes before or after the database gets the new password."""
     real, reached = PostgreSql.set_credential, asyncio.Event()
 
     async def die(*arguments):
@@ -137,25 +137,25 @@ async def test_a_server_that_dies_locks_nobody_out(databases, app, monkeypatch, 
         path = "rotate-role/app" if what == "static" else "rotate-root/pg"
         request = asyncio.create_task(databases("update", path))
         await reached.wait()
-        left = InmemStore()
-        left._values, left._keys = dict(databases.server.store._values), list(databases.server.store._keys)
+        snapshot = InmemStore()
+        snapshot._values, snapshot._keys = dict(databases.server.store._values), list(databases.server.store._keys)
     old = databases.server
-    server = Server(left)
+    server = Server(snapshot)
     server.keys, server.root = old.keys, old.root
     server.clock.now = old.clock.now
     await server.unseal()
-    following = Databases(server, databases.cluster, databases.root)
-    assert await following.works("app")  # at once
-    await following("update", "reset/pg")
-    await following("update", "static-roles/app", rotation_period="2h")
-    await following("update", "config/pg", allowed_roles="*")
-    assert await following.works("app")
+    restarted = Databases(server, databases.cluster, databases.root)
+    assert await restarted.works("app")  # immediately
+    await restarted("update", "reset/pg")
+    await restarted("update", "static-roles/app", rotation_period="2h")
+    await restarted("update", "config/pg", allowed_roles="*")
+    assert await restarted.works("app")
     server.clock.advance(200)
     await server.reap()
-    await following.settled()
-    assert await following.works("app")
-    await following("update", "rotate-role/app")
-    assert await following.works("app")
+    await restarted.settled()
+    assert await restarted.works("app")
+    await restarted("update", "rotate-role/app")
+    assert await restarted.works("app")
     await server.seal()
     request.cancel()
     await asyncio.gather(request, return_exceptions=True)
@@ -231,7 +231,7 @@ async def test_a_database_that_finishes_the_change_after_a_crash(databases, app,
 
 
 async def test_a_database_that_refuses_to_wait_for_an_earlier_attempt(databases, app, monkeypatch):
-    """This says nothing about the earlier attempt, which may still succeed."""
+    """A lock timeout says nothing about the earlier attempt, which may still succeed."""
     other, real = await asyncpg.connect(databases.cluster.url("postgres")), PostgreSql.set_credential
     await databases.sql(f"ALTER ROLE {databases.root} SET lock_timeout = '10ms'; SELECT 1")
     await databases("update", "reset/pg")
@@ -259,7 +259,7 @@ async def test_several_requests_at_once(databases, app):
 
 
 async def test_a_change_that_ends_while_the_password_is_read(databases, app, monkeypatch):
-    """After the start of a server, an interrupted change is completed while applications ask for the password."""
+    """After a restart, an interrupted rotation is completed while applications read the password."""
     real, begun = Pending.passwords, []
 
     async def late(*arguments):
@@ -291,7 +291,7 @@ async def test_a_new_schedule_does_not_change_the_password_at_once(databases, ap
 
 @pytest.fixture
 async def running(databases):
-    """A user of an application that runs, with the password ``in-use``."""
+    """The role settings for a running application's user, whose password is ``in-use``."""
     name = f"running_{databases.root}"
     await databases.sql(
         f"CREATE ROLE {name} LOGIN PASSWORD 'in-use'; GRANT {name} TO {databases.root} WITH ADMIN OPTION"
@@ -306,8 +306,8 @@ async def test_the_password_of_a_running_application_stays_until_it_is_due(datab
         assert (await databases("read", "config/pg"))["skip_static_role_import_rotation"]
     else:
         running["skip_import_rotation"] = True
-    answer = await databases.server.call("update", "database/static-roles/app", {**running, "password": "in-use\n"})
-    assert not answer.warnings
+    response = await databases.server.call("update", "database/static-roles/app", {**running, "password": "in-use\n"})
+    assert not response.warnings
     user = await shown(databases)
     assert (user["password"], user["ttl"]) == ("in-use", 3600)
     assert await databases.works("app")
@@ -315,15 +315,15 @@ async def test_the_password_of_a_running_application_stays_until_it_is_due(datab
     await databases.server.reap()
     assert (await shown(databases))["password"] != "in-use"
     assert await databases.works("app")
-    answer = await databases.server.call("update", "database/static-roles/app", {**running, "password": "in-use"})
-    assert "does not accept the password" in answer.warnings[0]
-    assert await databases.works("app")  # although the script of the first day has run again
+    response = await databases.server.call("update", "database/static-roles/app", {**running, "password": "in-use"})
+    assert "does not accept the password" in response.warnings[0]
+    assert await databases.works("app")  # even though the initial setup script has run again
 
 
 async def test_a_password_that_nobody_has_told(databases, running):
     running["skip_import_rotation"] = True
-    answer = await databases.server.call("update", "database/static-roles/app", running)
-    assert "unknown until its first change" in answer.warnings[0]
+    response = await databases.server.call("update", "database/static-roles/app", running)
+    assert "unknown until its first change" in response.warnings[0]
     assert await databases.login(running["username"], "in-use")
     with pytest.raises(InvalidRequest, match="change it with rotate-role/app"):
         await shown(databases)
@@ -337,8 +337,8 @@ async def test_a_password_that_nobody_has_told(databases, running):
 async def test_a_role_moves_to_another_connection_with_its_password(databases, app):
     before = await shown(databases)
     await databases.configure("renamed")
-    answer = await databases.server.call("update", "database/static-roles/app", {"db_name": "renamed"})
-    assert answer is None or not answer.warnings
+    response = await databases.server.call("update", "database/static-roles/app", {"db_name": "renamed"})
+    assert response is None or not response.warnings
     assert (await shown(databases))["password"] == before["password"]
     await databases("update", "rotate-role/app")
     assert await databases.works("app")

@@ -1,4 +1,4 @@
-"""What Vault's tutorials for databases do, typed into a shell with Caveau's program under the name ``vault``."""
+"""Runs Vault's database tutorials in a shell, with the Caveau binary installed as ``vault``."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ vault write database/config/postgresql \
 
 @pytest.fixture
 def shell(postgresql, tmp_path):
-    """Runs commands with a new server and returns what they print. ``psql`` is the database's administrator."""
+    """Return a function that runs a script against a new server and returns its output.
+
+    Scripts can call ``login USER PASSWORD`` to log in to the database.
+    """
     postgresql.psql("DROP ROLE IF EXISTS teacher")
     postgresql.psql("CREATE ROLE teacher SUPERUSER LOGIN PASSWORD 'rootpassword'")
     (tmp_path / "vault").symlink_to(PROGRAM)
@@ -40,9 +43,9 @@ def shell(postgresql, tmp_path):
         def run(script: str) -> str:
             require_for_script(script)
             text = f"set -e\nlogin() {{ PGPASSWORD=$2 psql {address} -U \"$1\" -c 'SELECT 1'; }}\n{script}"
-            done = subprocess.run(["bash", "-c", text], cwd=tmp_path, env=environment, text=True, capture_output=True)
-            assert not done.returncode, done.stdout + done.stderr
-            return done.stdout
+            result = subprocess.run(["bash", "-c", text], cwd=tmp_path, env=environment, text=True, capture_output=True)
+            assert not result.returncode, result.stdout + result.stderr
+            return result.stdout
 
         yield run
 
@@ -107,7 +110,7 @@ def test_the_root_password(shell):
 def test_a_static_role(shell, postgresql):
     postgresql.psql("""CREATE ROLE "vault-edu" WITH LOGIN PASSWORD 'mypassword'""")
     shell(CONNECT)
-    shown = shell("""
+    output = shell("""
         cat >rotation.sql <<EOF
 ALTER USER "{{name}}" WITH PASSWORD '{{password}}';
 EOF
@@ -115,7 +118,7 @@ EOF
             username="vault-edu" rotation_period=86400
         vault read database/static-roles/education
     """)
-    assert re.search(r"rotation_period +24h", shown)
+    assert re.search(r"rotation_period +24h", output)
     first = read(shell, "database/static-creds/education")
     assert read(shell, "database/static-creds/education")["password"] == first["password"]
     shell("vault write -f database/rotate-role/education")

@@ -1,4 +1,4 @@
-"""A server with the gcp engine, and Google Cloud."""
+"""Fixtures for a server with the gcp engine, and for a mock Google Cloud."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ resource "projects/shop/topics/orders" {
 
 
 class Cloud:
-    """Google Cloud with a project and a topic, whose policies have bindings of others."""
+    """A mock Google Cloud with a project and a topic whose IAM policies already have unrelated bindings."""
 
-    def __init__(self, made):
-        self.google = made
+    def __init__(self, mock_google):
+        self.google = mock_google
         self.others = {
             PROJECT: [
                 {"role": "roles/viewer", "members": ["user:ada@example.com"]},
@@ -38,35 +38,35 @@ class Cloud:
             TOPIC: [{"role": "roles/owner", "members": ["user:ada@example.com"]}],
         }
         for resource, bindings in self.others.items():
-            made.add_policy(resource, *[dict(each) for each in bindings])
+            mock_google.add_policy(resource, *[dict(binding) for binding in bindings])
 
     def __getattr__(self, name):
         return getattr(self.google, name)
 
     @property
     def created(self):
-        """The addresses of all accounts but those of the server and of the tests."""
+        """The email addresses of all service accounts except the server's and the tests' own."""
         return [email for email in self.accounts if not email.startswith(("caveau@", "web@"))]
 
     def is_untouched(self):
-        """Whether nothing is left in Google: no account, no key and no binding."""
+        """Return whether the engine has left no accounts, keys or bindings behind."""
         policies = {resource: self.policies[resource]["bindings"] for resource in self.others}
         return not self.created and [*self.keys[SERVER]] == ["first"] and policies == self.others
 
 
 async def settled(server):
-    """Return when nothing of failed requests is left."""
+    """Wait until all intents of failed requests are recovered."""
     async with asyncio.timeout(60):
         while await server.tenant.intents.all():
-            await asyncio.sleep(0.01)  # it is undone in the background
+            await asyncio.sleep(0.01)  # recovery runs in the background
             server.clock.advance(61)
             await server.reap()
 
 
 @pytest.fixture(scope="module")
 def google_cloud():
-    with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as made:
-        yield made
+    with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as mock_google:
+        yield mock_google
 
 
 @pytest.fixture
@@ -84,7 +84,7 @@ async def prepare(server, cloud):
 
 @pytest.fixture
 async def server(cloud):
-    made = await Server().start()
-    await prepare(made, cloud)
-    yield made
-    await made.seal()
+    server = await Server().start()
+    await prepare(server, cloud)
+    yield server
+    await server.seal()

@@ -1,4 +1,4 @@
-"""What Vault has stored for the engine works here."""
+"""Tests for migrating the data of Vault's gcp engine."""
 
 from __future__ import annotations
 
@@ -26,27 +26,50 @@ STATIC = {"SecretType": "service_account_key", "Project": "shop", "EmailOrId": W
 
 @pytest.fixture
 async def adopted(cloud):
-    """A server that has taken over entries, and its report."""
+    """A server with a migrated mount, and the migration report."""
     server = await Server().start()
     cloud.google.now = server.clock.time
     cloud.add_account(EMAIL, "shop")
     for resource, role in ((PROJECT, "roles/viewer"), (TOPIC, "roles/pubsub.publisher")):
         cloud.policies[resource]["bindings"].append({"role": role, "members": [f"serviceAccount:{EMAIL}"]})
     key = base64.b64encode(cloud.add_key(EMAIL, "k1").encode()).decode()
-    own = {"Project": "shop", "EmailOrId": EMAIL}
+    account_id = {"Project": "shop", "EmailOrId": EMAIL}
     entries = {
-        "config": {"CredentialsRaw": cloud.credentials(), "TTL": HOUR, "MaxTTL": 2 * HOUR, "ServiceAccountEmail": "",
-                   "identity_token_audience": "", "identity_token_ttl": 0, "rotation_period": 24 * HOUR,
-                   "rotation_schedule": "", "rotation_window": 0, "disable_automated_rotation": False},
-        "roleset/web": {"Name": "web", "SecretType": "access_token", "RawBindings": BINDINGS, "Bindings": GRANTED,
-                        "AccountId": own, "TokenGen": {"KeyName": f"projects/shop/serviceAccounts/{EMAIL}/keys/k1",
-                                                       "B64KeyJSON": key, "Scopes": ["a"]}},
+        "config": {
+            "CredentialsRaw": cloud.credentials(),
+            "TTL": HOUR,
+            "MaxTTL": 2 * HOUR,
+            "ServiceAccountEmail": "",
+            "identity_token_audience": "",
+            "identity_token_ttl": 0,
+            "rotation_period": 24 * HOUR,
+            "rotation_schedule": "",
+            "rotation_window": 0,
+            "disable_automated_rotation": False,
+        },
+        "roleset/web": {
+            "Name": "web",
+            "SecretType": "access_token",
+            "RawBindings": BINDINGS,
+            "Bindings": GRANTED,
+            "AccountId": account_id,
+            "TokenGen": {
+                "KeyName": f"projects/shop/serviceAccounts/{EMAIL}/keys/k1",
+                "B64KeyJSON": key,
+                "Scopes": ["a"],
+            },
+        },
         "static-account/keys": {**STATIC, "Name": "keys", "RawBindings": "", "Bindings": None},
         "static-account/odd": {**STATIC, "Name": "odd", "RawBindings": "x", "Bindings": {"tpu/x": {"roles/owner": {}}}},
-        "impersonated-account/web": {"Name": "web", "Project": "shop", "EmailOrId": WEB, "TokenScopes": ["a"],
-                                     "Ttl": 600},
+        "impersonated-account/web": {
+            "Name": "web",
+            "Project": "shop",
+            "EmailOrId": WEB,
+            "TokenScopes": ["a"],
+            "Ttl": 600,
+        },
         "wal/1": {"type": "account"},
-    }  # fmt: skip
+    }
     report = await adopt_mount(server, "gcp", entries, server_version="1.21.0")
     endpoints = {"credentials": cloud.credentials(), "custom_endpoint": cloud.endpoints(*SERVICES)}
     await server.call("update", "gcp/config", endpoints)
@@ -64,9 +87,9 @@ async def test_everything_goes_on(adopted, cloud):
     cloud.may_impersonate.add(WEB)
     assert (await server.call("read", "gcp/impersonated-account/web/token")).data["token_ttl"] == 600
     assert (await server.call("read", "gcp/static-account/keys/key")).lease_duration == 3600
-    told = " ".join(str(each) for each in report.left)
-    assert "static-account/odd" in told
-    assert "1 changes were interrupted" in told
+    skipped = " ".join(str(item) for item in report.left)
+    assert "static-account/odd" in skipped
+    assert "1 changes were interrupted" in skipped
     await server.call("delete", "gcp/roleset/web")
     assert not cloud.created
     assert cloud.policies[TOPIC]["bindings"] == cloud.others[TOPIC]
@@ -81,11 +104,11 @@ async def test_keys_of_the_old_server_end_with_their_leases(adopted, cloud):
     }  # fmt: skip
     kind, internal = mount.engine.adopted_lease("service_account_key", stored)
 
-    async def end(txn):
+    async def renew_and_revoke(txn):
         req, lease = Request("revoke", "", PrefixView(txn, mount.prefix)), Lease(kind, internal=internal)
         assert (await mount.engine.renew(req, lease, 0)).ttl == 3600
         await mount.engine.revoke(req, lease)
 
-    await server.tenant.store.run(end)
+    await server.tenant.store.run(renew_and_revoke)
     assert not cloud.keys[WEB]
     assert mount.engine.adopted_lease("access_token", {}) is None

@@ -1,4 +1,4 @@
-"""The configuration, and what Terraform's provider does with it."""
+"""Tests for the engine's configuration, including the requests of the Terraform provider."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from .conftest import SERVICES
 
 
 async def test_the_configuration_is_shown_without_the_private_key(server, cloud):
-    found = (await server.call("read", "gcp/config")).data
-    assert found.pop("custom_endpoint") == cloud.endpoints(*SERVICES)
-    assert found == {
+    config = (await server.call("read", "gcp/config")).data
+    assert config.pop("custom_endpoint") == cloud.endpoints(*SERVICES)
+    assert config == {
         "client_email": SERVER, "private_key_id": "first", "project_id": "lookup", "ttl": 0, "max_ttl": 0,
         "username_template": "", "service_account_email": "", "identity_token_audience": "", "identity_token_ttl": 0,
         "rotation_period": 0, "rotation_schedule": "", "rotation_window": 0, "disable_automated_rotation": False,
@@ -36,12 +36,12 @@ async def test_the_key_is_replaced(server, cloud):
 
 
 async def test_settings_without_effect_have_a_warning(server):
-    found = await server.call("update", "gcp/config", {"identity_token_audience": "a"})
-    assert "identity_token_audience has no effect" in found.warnings[0]
+    response = await server.call("update", "gcp/config", {"identity_token_audience": "a"})
+    assert "identity_token_audience has no effect" in response.warnings[0]
 
 
 async def test_what_terraform_does_with_the_engine(server, cloud):
-    """Create, read, update and destroy, with the settings that it sends for Vault Enterprise."""
+    """Create, read, update and destroy the mount, with the settings that Terraform sends for Vault Enterprise."""
     await server.call("update", "sys/mounts/tf", {"type": "gcp", "config": {"default_lease_ttl": "0s"}})
     with pytest.raises(NotFound):
         await server.call("read", "tf/config")
@@ -49,8 +49,8 @@ async def test_what_terraform_does_with_the_engine(server, cloud):
     for period in (0, 3600):
         settings = {**schedule, "rotation_period": period, "credentials": cloud.credentials()}
         assert not (await server.call("update", "tf/config", settings)).warnings
-        found = (await server.call("read", "tf/config")).data
-        assert {name: found[name] for name in (*schedule, "rotation_period")} == schedule | {"rotation_period": period}
+        config = (await server.call("read", "tf/config")).data
+        assert {name: config[name] for name in (*schedule, "rotation_period")} == schedule | {"rotation_period": period}
     await server.call("update", "tf/config", {"credentials": "", **schedule, "rotation_period": 0})
     assert "private_key_id" not in (await server.call("read", "tf/config")).data
     await server.call("delete", "sys/mounts/tf")
@@ -61,18 +61,18 @@ async def test_what_terraform_does_with_the_engine(server, cloud):
     ("static-account/web", {"service_account_email": WEB}),
 ])  # fmt: skip
 async def test_what_terraform_does_with_accounts(server, cloud, path, settings):
-    """It shows no changes after an apply, and repeats all settings with the one that has changed."""
+    """Terraform must see no changes after an apply. It resends all settings when one has changed."""
     resource = "//pubsub.googleapis.com/projects/shop/topics/orders"
     roles = ["roles/pubsub.publisher", "roles/pubsub.viewer"]
     settings |= {"secret_type": "access_token", "token_scopes": ["a"]}
-    for order in (1, -1):  # of a set
+    for order in (1, -1):  # the roles are a set, so their order varies
         text = f'resource "{resource}" {{\n  roles = {json.dumps(roles[::order])}\n}}\n'
         await server.call("update", f"gcp/{path}", {**settings, "bindings": text})
-        found = (await server.call("read", f"gcp/{path}")).data
-        assert {**found, "token_scopes": [*found["token_scopes"]]}.items() >= settings.items()
-        assert found["bindings"] == {resource: roles}
+        account = (await server.call("read", f"gcp/{path}")).data
+        assert {**account, "token_scopes": [*account["token_scopes"]]}.items() >= settings.items()
+        assert account["bindings"] == {resource: roles}
     await server.call("update", f"gcp/{path}", {**settings, "token_scopes": ["b"], "bindings": text})
-    assert (await server.call("read", f"gcp/{path}")).data == {**found, "token_scopes": ("b",)}
+    assert (await server.call("read", f"gcp/{path}")).data == {**account, "token_scopes": ("b",)}
     await server.call("delete", f"gcp/{path}")
     with pytest.raises(NotFound):
         await server.call("read", f"gcp/{path}")

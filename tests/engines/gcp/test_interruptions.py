@@ -1,4 +1,4 @@
-"""Whatever interrupts a request, nothing is left in Google that nobody knows."""
+"""Tests that interrupted requests leave no orphaned objects in Google Cloud."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ STATIC = {"service_account_email": WEB, "bindings": BINDINGS, "token_scopes": "a
 
 @pytest.mark.parametrize(("path", "settings"), [("roleset/web", ROLESET), ("static-account/web", STATIC)])
 async def test_nothing_is_left_wherever_google_fails(server, cloud, path, settings):
-    """Each round fails one step later. Google first refuses a change, and then makes it, but its answer is lost."""
+    """Each round fails one step later. Google first denies a change, and next applies it but the response is lost."""
     for number in itertools.count(1):
         steps = itertools.count(1)
 
@@ -33,10 +33,10 @@ async def test_nothing_is_left_wherever_google_fails(server, cloud, path, settin
             await server.call("update", f"gcp/{path}", settings)
         cloud.google.watch = lambda step: None
         await settled(server)
-        await server.call("delete", f"gcp/{path}")  # if the lost answer was not necessary
+        await server.call("delete", f"gcp/{path}")  # the request succeeds if it did not need the lost response
         assert cloud.is_untouched()
         assert not cloud.keys[WEB]
-        if next(steps) <= number:  # the last round was without a failure
+        if next(steps) <= number:  # this round had no failure
             break
     assert number > 8
 
@@ -47,28 +47,28 @@ def test_no_key_is_left_after_a_kill(cloud, tmp_path):
         caveau("POST", "sys/mounts/gcp", type="gcp")
         caveau("POST", "gcp/config", credentials=cloud.credentials(), custom_endpoint=cloud.endpoints(*SERVICES))
         caveau("POST", "gcp/static-account/web", service_account_email=WEB, secret_type="service_account_key")
-        answered = killed_amid(caveau, "gcp/static-account/web/key", 10)
+        responses = killed_amid(caveau, "gcp/static-account/web/key", 10)
     assert cloud.keys[WEB]
     with caveau.run():
-        give_back(caveau, "gcp/static-account/web/key", answered)
+        give_back(caveau, "gcp/static-account/web/key", responses)
     assert not cloud.keys[WEB]
 
 
 async def test_a_second_attempt_keeps_the_roles_that_the_first_one_has_given(server, cloud):
-    """Also if the first one is undone only afterwards."""
+    """This must hold even if the first attempt is rolled back afterwards."""
     seen = []
 
     def fail(step):
         seen.append(step)
-        if any("/keys" in each for each in seen):  # the roles were given by then
+        if any("/keys" in seen_step for seen_step in seen):  # the roles have been granted by now
             raise refusal(403, "PERMISSION_DENIED")
 
     cloud.google.watch = fail
     with pytest.raises(InvalidRequest, match="PERMISSION_DENIED"):
         await server.call("update", "gcp/static-account/web", STATIC)
     async with asyncio.timeout(60):
-        while not any(each.failures for each in await server.tenant.intents.all()):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)  # until Google has refused to undo it, too
+        while not any(intent.failures for intent in await server.tenant.intents.all()):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)  # until Google has denied the rollback too
     cloud.google.watch = lambda step: None
     await server.call("update", "gcp/static-account/web", STATIC)
     await settled(server)

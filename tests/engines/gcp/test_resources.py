@@ -1,4 +1,4 @@
-"""Where Google has the policies of resources, and how roles get there."""
+"""Tests for parsing resource names, and for adding role bindings to their IAM policies."""
 
 from __future__ import annotations
 
@@ -32,15 +32,27 @@ MEMBER = f"serviceAccount:{WEB}"
     ("//run.googleapis.com/projects/p/locations/l/services/s", "run", "/v1/projects/p/locations/l/services/s"),
 ])  # fmt: skip
 def test_names_of_resources(name, service, path):
-    found = parse(name)
-    assert (found.service, found.path) == (service, path)
+    resource = parse(name)
+    assert (resource.service, resource.path) == (service, path)
 
 
-@pytest.mark.parametrize("name", [
-    "", "shop", "projects/", "projects/../x", "trucks/1", "//example.com/projects/shop", "http://127.0.0.1/projects/shop",
-    "//iam.googleapis.com@example.com/projects/shop", "https://iam.googleapis.com/v1/projects/shop?x=1",
-    "//iam.googleapis.com:443/projects/shop", "projects/shop\n", "projects/" + "x" * 3000,
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "name",
+    [
+        "",
+        "shop",
+        "projects/",
+        "projects/../x",
+        "trucks/1",
+        "//example.com/projects/shop",
+        "http://127.0.0.1/projects/shop",
+        "//iam.googleapis.com@example.com/projects/shop",
+        "https://iam.googleapis.com/v1/projects/shop?x=1",
+        "//iam.googleapis.com:443/projects/shop",
+        "projects/shop\n",
+        "projects/" + "x" * 3000,
+    ],
+)
 def test_names_that_no_token_is_sent_for(name):
     with pytest.raises(InvalidRequest, match="invalid resource"):
         parse(name)
@@ -53,31 +65,35 @@ async def bind(server, **roles):
 
 
 async def test_every_service_gets_its_roles_in_its_own_way(server, cloud):
-    """Bindings of others stay as they are, also those with conditions."""
+    """Unrelated bindings stay unchanged, including those with conditions."""
     others = [{"role": "roles/viewer", "members": ["group:ops@example.com"], "condition": CONDITION}]
-    places = {
+    policy_paths = {
         "//storage.googleapis.com/pictures": "storage/storage/v1/b/pictures",
         "projects/shop/zones/z/instances/web": "compute/compute/v1/projects/shop/zones/z/instances/web",
         "projects/shop/secrets/db": "secretmanager/v1/projects/shop/secrets/db",
         "projects/shop/instances/i/databases/d": "spanner/v1/projects/shop/instances/i/databases/d",
         f"projects/shop/serviceAccounts/{WEB}": f"iam/v1/projects/shop/serviceAccounts/{WEB}",
     }  # fmt: skip
-    for place in places.values():
-        cloud.add_policy(place, *others)
-    await bind(server, **dict.fromkeys(places, "roles/viewer"))
-    assert [cloud.members(place, "roles/viewer") for place in places.values()] == [[MEMBER]] * len(places)
+    for policy_path in policy_paths.values():
+        cloud.add_policy(policy_path, *others)
+    await bind(server, **dict.fromkeys(policy_paths, "roles/viewer"))
+    assert [cloud.members(policy_path, "roles/viewer") for policy_path in policy_paths.values()] == [[MEMBER]] * len(
+        policy_paths
+    )
     await server.call("delete", "gcp/static-account/web")
-    assert [cloud.policies[place]["bindings"] for place in places.values()] == [others] * len(places)
+    assert [cloud.policies[policy_path]["bindings"] for policy_path in policy_paths.values()] == [others] * len(
+        policy_paths
+    )
 
 
 async def test_datasets_have_a_list_instead_of_a_policy(server, cloud):
-    place = "bigquery/bigquery/v2/projects/shop/datasets/sales"
+    policy_path = "bigquery/bigquery/v2/projects/shop/datasets/sales"
     others = [{"role": "OWNER", "userByEmail": "ada@example.com"}, {"role": "READER", "specialGroup": "projectReaders"}]
-    cloud.datasets[place] = {"etag": "e1", "access": [*others]}
+    cloud.datasets[policy_path] = {"etag": "e1", "access": [*others]}
     await bind(server, **{"//bigquery.googleapis.com/projects/shop/datasets/sales": "roles/bigquery.dataViewer"})
-    assert cloud.datasets[place]["access"] == [*others, {"role": "READER", "userByEmail": WEB}]
+    assert cloud.datasets[policy_path]["access"] == [*others, {"role": "READER", "userByEmail": WEB}]
     await server.call("delete", "gcp/static-account/web")
-    assert cloud.datasets[place]["access"] == others
+    assert cloud.datasets[policy_path]["access"] == others
 
 
 async def test_changes_by_others_at_the_same_time_are_kept(server, cloud):

@@ -1,4 +1,4 @@
-"""Rolesets: service accounts that exist as long as their roleset has the same bindings."""
+"""Tests for rolesets, whose service account is replaced when the bindings change."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ async def shown(server, name="web"):
 
 
 async def test_a_roleset_has_an_account_with_its_roles(server, cloud):
-    cloud.google.delay = 1  # as the real one, which knows new accounts only after a while
+    cloud.google.delay = 1  # like the real one, which is eventually consistent
     await server.call("update", "gcp/roleset/Web_1", TOKENS)
     (email,) = cloud.created
     member = f"serviceAccount:{email}"
@@ -56,7 +56,8 @@ async def test_new_bindings_lead_to_a_new_account(server, cloud):
     await server.call("update", "gcp/roleset/web", {"bindings": encoded, "token_scopes": ["a", "b"]})
     assert (await shown(server))["service_account_email"] == old
     assert (await shown(server))["token_scopes"] == ("a", "b")
-    await server.call("update", "gcp/roleset/web", json.loads(json.dumps(await shown(server))))  # as it is read
+    # write back what was read
+    await server.call("update", "gcp/roleset/web", json.loads(json.dumps(await shown(server))))
     assert (await shown(server))["service_account_email"] == old
     less = 'resource "projects/shop/topics/orders" { roles = ["roles/pubsub.publisher"] }'
     await server.call("update", "gcp/roleset/web", {"bindings": less})
@@ -105,16 +106,16 @@ async def test_what_never_changes(server, cloud):
     ):
         with pytest.raises(InvalidRequest, match=problem):
             await server.call("update", "gcp/roleset/web", changes)
-    found = await server.call("update", "gcp/roleset/web", {"token_scopes": "a"})
-    assert "token_scopes have no effect" in found.warnings[0]
+    response = await server.call("update", "gcp/roleset/web", {"token_scopes": "a"})
+    assert "token_scopes have no effect" in response.warnings[0]
 
 
 async def test_the_old_account_is_removed_later_if_google_refuses_it_now(server, cloud, monkeypatch):
     await server.call("update", "gcp/roleset/web", TOKENS)
     (email,) = cloud.created
     cloud.google.locked = {email}
-    found = await server.call("delete", "gcp/roleset/web")
-    assert "could not be removed yet" in found.warnings[0]
+    response = await server.call("delete", "gcp/roleset/web")
+    assert "could not be removed yet" in response.warnings[0]
     with pytest.raises(NotFound):
         await shown(server)
     cloud.google.locked = set()

@@ -19,10 +19,10 @@ async def test_access_tokens(server, cloud):
     await server.call("update", "gcp/roleset/web", TOKENS)
     (key,) = cloud.keys[(await shown(server))["service_account_email"]]
     for op, path in (("read", "gcp/roleset/web/token"), ("update", "gcp/roleset/web/token"), ("read", "gcp/token/web")):
-        found = await server.call(op, path)
+        response = await server.call(op, path)
         now = int(server.clock.time())
-        assert found.data == {"token": f"ya29.{key}", "token_ttl": 3599, "expires_at_seconds": now + 3599}
-        assert not found.lease_id
+        assert response.data == {"token": f"ya29.{key}", "token_ttl": 3599, "expires_at_seconds": now + 3599}
+        assert not response.lease_id
     with pytest.raises(InvalidRequest, match="has the secret_type access_token, not service_account_key"):
         await server.call("read", "gcp/roleset/web/key")
     with pytest.raises(InvalidRequest, match="roleset/other does not exist"):
@@ -90,38 +90,38 @@ async def test_an_account_has_ten_keys(server, cloud):
 
 
 async def test_only_the_key_that_nobody_got_is_deleted(server, cloud):
-    """Of a service account that has other keys, too."""
+    """The other keys of the service account must remain."""
     account = {"service_account_email": WEB, "secret_type": "service_account_key"}
     await server.call("update", "gcp/static-account/web", account)
-    got = await server.call("read", "gcp/static-account/web/key")
+    issued = await server.call("read", "gcp/static-account/web/key")
     cloud.add_key(WEB, "colleague")
     before = dict(cloud.keys[WEB])
 
     def lose(step):
         if step.startswith("after POST"):
             cloud.google.watch = lambda step: None
-            raise ConnectionError  # the answer does not arrive
+            raise ConnectionError  # the response is lost
 
     cloud.google.watch = lose
     with pytest.raises(InvalidRequest, match="Google cannot be reached"):
         await server.call("read", "gcp/static-account/web/key")
     await settled(server)
     assert cloud.keys[WEB] == before
-    await server.call("update", "sys/leases/revoke", {"lease_id": got.lease_id})
+    await server.call("update", "sys/leases/revoke", {"lease_id": issued.lease_id})
     assert [*cloud.keys[WEB]] == ["colleague"]
 
 
 async def test_the_mount_can_be_removed_when_google_is_gone(server, cloud):
-    """Only by force: otherwise, the keys of its leases would remain."""
+    """Unmounting requires a forced revocation, because the keys of its leases remain in Google."""
     await server.call(
         "update", "gcp/static-account/web", {"service_account_email": WEB, "secret_type": KEYS["secret_type"]}
     )
     await server.call("read", "gcp/static-account/web/key")
 
-    def refuse(step):
+    def deny(step):
         raise refusal(403, "PERMISSION_DENIED", "the project was deleted")
 
-    cloud.google.watch = refuse
+    cloud.google.watch = deny
     with pytest.raises(CaveauError, match="the project was deleted"):
         await server.call("delete", "sys/mounts/gcp")
     await server.call("update", "sys/leases/revoke-force/gcp")
@@ -133,5 +133,5 @@ async def test_reads_of_secrets_can_be_found_in_the_audit_log(server, cloud, tmp
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
     for path in ("gcp/roleset/web", "gcp/roleset/web/token", "gcp/config", "gcp/token/web"):
         await server.call("read", path)
-    found = (await server.call("read", "sys/internal/audit/requests", {"kind": "reads"})).data["requests"]
-    assert [each["path"] for each in found] == ["gcp/token/web", "gcp/roleset/web/token"]
+    requests = (await server.call("read", "sys/internal/audit/requests", {"kind": "reads"})).data["requests"]
+    assert [request["path"] for request in requests] == ["gcp/token/web", "gcp/roleset/web/token"]

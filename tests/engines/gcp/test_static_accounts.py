@@ -1,4 +1,4 @@
-"""Static and impersonated accounts: service accounts that exist already."""
+"""Tests for static and impersonated accounts, which use existing service accounts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ async def shown(server, path="static-account/web"):
 
 
 async def test_a_static_account_loses_only_what_it_has_got_here(server, cloud):
-    cloud.policies[PROJECT]["bindings"][0]["members"].append(MEMBER)  # somebody else has given this role
+    cloud.policies[PROJECT]["bindings"][0]["members"].append(MEMBER)  # granted outside of Caveau
     await server.call("update", "gcp/static-account/web", ACCOUNT)
     assert await shown(server) == {
         "secret_type": "access_token", "service_account_email": WEB, "service_account_project": "shop",
@@ -32,7 +32,7 @@ async def test_a_static_account_loses_only_what_it_has_got_here(server, cloud):
     assert (await server.call("read", "gcp/static-account/web/token")).data["token"] == f"ya29.{key}"
     new = 'resource "projects/shop/topics/orders" { roles = ["roles/pubsub.publisher", "roles/pubsub.viewer"] }'
     await server.call("update", "gcp/static-account/web", {"bindings": new})
-    assert {each["role"] for each in cloud.policies[TOPIC]["bindings"] if MEMBER in each["members"]} == {
+    assert {binding["role"] for binding in cloud.policies[TOPIC]["bindings"] if MEMBER in binding["members"]} == {
         "roles/pubsub.publisher", "roles/pubsub.viewer",
     }  # fmt: skip
     await server.call("update", "gcp/static-account/web", {"bindings": "", "token_scopes": ["c"]})  # as Terraform
@@ -75,19 +75,19 @@ async def test_impersonated_accounts_need_no_keys(server, cloud):
     with pytest.raises(InvalidRequest, match=r"iam\.serviceAccounts\.getAccessToken"):
         await server.call("read", f"{path}/token")
     cloud.may_impersonate.add(WEB)
-    found = (await server.call("read", f"{path}/token")).data
-    assert found["token"] == f"ya29.{WEB}"
-    assert 1790 < found["token_ttl"] <= 1801
+    result = (await server.call("read", f"{path}/token")).data
+    assert result["token"] == f"ya29.{WEB}"
+    assert 1790 < result["token_ttl"] <= 1801
     await server.call("update", "gcp/config", {"ttl": "24h", "max_ttl": "10m"})
-    found = await server.call("read", f"{path}/token")
-    assert 590 < found.data["token_ttl"] <= 601
-    assert "600 seconds only" in found.warnings[0]
+    result = await server.call("read", f"{path}/token")
+    assert 590 < result.data["token_ttl"] <= 601
+    assert "600 seconds only" in result.warnings[0]
     await server.call("update", "gcp/config", {"max_ttl": 0})
     await server.call("update", "sys/mounts/gcp/tune", {"max_lease_ttl": "5m"})
     assert 290 < (await server.call("read", f"{path}/token")).data["token_ttl"] <= 301
     await server.call("update", "sys/mounts/gcp/tune", {"max_lease_ttl": 0})
     await server.call("update", path, {"ttl": 0})
-    assert (await server.call("read", f"{path}/token")).data["token_ttl"] > 3590  # a day would be refused
+    assert (await server.call("read", f"{path}/token")).data["token_ttl"] > 3590  # Google would reject a day
     assert not cloud.keys[WEB]
     assert (await server.call("list", "gcp/impersonated-accounts")).data == {"keys": ["web"]}
     await server.call("delete", path)

@@ -1,4 +1,4 @@
-"""An engine that is configured for an API server, with all rights that Caveau's documentation names."""
+"""Fixtures for an engine that is configured for a fake API server, with the documented RBAC permissions."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ LIST_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}
 
 @pytest.fixture(scope="module")
 def shared() -> Iterator[Api]:
-    with kubernetes_api() as made:
-        yield made
+    with kubernetes_api() as fake_api:
+        yield fake_api
 
 
 @pytest.fixture
@@ -30,8 +30,9 @@ def api(shared: Api) -> Api:
 
 
 def furnished(api: Api) -> Api:
-    """Add the namespaces ``shop`` and ``test``, the service accounts ``web`` and ``caveau``, and the role
-    ``list-pods``."""
+    """Add the namespaces, the service accounts ``web`` and ``caveau``, the role ``list-pods`` and Caveau's
+    permissions.
+    """
     api.namespaces |= {"shop": {"team": "shop"}, "test": {}, "caveau": {}}
     api.objects.add("serviceaccounts", "caveau", "caveau")
     api.objects.add("serviceaccounts", "shop", "web")
@@ -50,11 +51,11 @@ def furnished(api: Api) -> Api:
 
 @pytest.fixture
 async def server(api: Api) -> AsyncIterator[Server]:
-    made = await Server().start(("kubernetes",))
-    made.clock.advance(time.time() - made.clock.time())  # the API server has the real time
-    await made.call("update", "kubernetes/config", {
+    server = await Server().start(("kubernetes",))
+    server.clock.advance(time.time() - server.clock.time())  # the API server uses the real time
+    await server.call("update", "kubernetes/config", {
         "kubernetes_host": api.address, "kubernetes_ca_cert": api.ca,
         "service_account_jwt": api.token("caveau", "caveau"),
     })  # fmt: skip
-    yield made
-    await made.seal()
+    yield server
+    await server.seal()

@@ -1,4 +1,4 @@
-"""What Vault has stored for the engine works here."""
+"""Tests for migrating the data of Vault's Kubernetes engine."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ async def test_everything_goes_on(adopted):
     server, report = adopted
     assert (await server.call("list", "kubernetes/roles")).data == {"keys": ["bad", "web"]}
     assert (await server.call("read", "kubernetes/roles/web")).data["token_max_ttl"] == 7200
-    made = await server.call("update", "kubernetes/creds/web")
-    assert (made.lease_duration, claims(made)["sub"]) == (3600, "system:serviceaccount:shop:web")
-    told = " ".join(map(str, report.left))
-    assert "rules is not a list" in told
-    assert "delete the role shop/v-lost" in told
+    response = await server.call("update", "kubernetes/creds/web")
+    assert (response.lease_duration, claims(response)["sub"]) == (3600, "system:serviceaccount:shop:web")
+    skipped = " ".join(map(str, report.left))
+    assert "rules is not a list" in skipped
+    assert "delete the role shop/v-lost" in skipped
 
 
 @pytest.mark.parametrize(("kind", "wide", "resources"), [

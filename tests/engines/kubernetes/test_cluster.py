@@ -1,4 +1,4 @@
-"""The engine on a real API server, with the rights that docs/kubernetes-secrets.md gives to Caveau."""
+"""Tests against a real API server, with the permissions that docs/kubernetes-secrets.md grants to Caveau."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ LISTS = [f"{RBAC}/{name}" for name in ("roles", "clusterroles", "rolebindings", 
 
 @pytest.fixture
 async def server(kubernetes):
-    made = await Server().start(("kubernetes",))
-    made.clock.advance(time.time() - made.clock.time())
+    server = await Server().start(("kubernetes",))
+    server.clock.advance(time.time() - server.clock.time())
     token = await asyncio.to_thread(kubernetes.token, "caveau", "caveau")
-    await made.call("update", "kubernetes/config", {
+    await server.call("update", "kubernetes/config", {
         "kubernetes_host": kubernetes.address, "kubernetes_ca_cert": kubernetes.ca, "service_account_jwt": token,
     })  # fmt: skip
-    yield made
-    await made.seal()
+    yield server
+    await server.seal()
 
 
 def objects(kubernetes):
-    """The name of everything that the engine can create."""
+    """Return the path and name of every object of the kinds that the engine can create."""
     lists = ["/api/v1/serviceaccounts", *LISTS]
-    return {(path, each["metadata"]["name"]) for path in lists for each in kubernetes("GET", path)["items"]}
+    return {(path, item["metadata"]["name"]) for path in lists for item in kubernetes("GET", path)["items"]}
 
 
 async def may_list_pods(kubernetes, response, namespace, *, expected):
-    """Wait until the API server allows this or not: it learns of new objects after a moment."""
+    """Wait until the token's access to pods matches ``expected``. RBAC changes take a moment to propagate."""
     path, token = f"/api/v1/namespaces/{namespace}/pods", response.data["service_account_token"]
     await asyncio.to_thread(until, lambda: (kubernetes.status(path, token) == 200) == expected)
 
@@ -55,24 +55,24 @@ async def test_the_documented_rights_are_enough(server):
 ])  # fmt: skip
 async def test_a_new_account_has_its_rights_until_its_lease_ends(server, kubernetes, role, wide):
     before = await asyncio.to_thread(objects, kubernetes)
-    made = await create(server, role, cluster_role_binding=wide)
-    await may_list_pods(kubernetes, made, "shop", expected=True)
-    await may_list_pods(kubernetes, made, "test", expected=wide)
-    await revoke(server, made)
+    response = await create(server, role, cluster_role_binding=wide)
+    await may_list_pods(kubernetes, response, "shop", expected=True)
+    await may_list_pods(kubernetes, response, "test", expected=wide)
+    await revoke(server, response)
     assert await asyncio.to_thread(objects, kubernetes) == before
-    await may_list_pods(kubernetes, made, "shop", expected=False)
+    await may_list_pods(kubernetes, response, "shop", expected=False)
 
 
 async def test_an_existing_account(server, kubernetes):
     role = {"allowed_kubernetes_namespace_selector": "matchLabels: {team: shop}", "service_account_name": "web"}
-    made = await create(server, role, kubernetes_namespace="shop", ttl="20m", audiences="a,b")
-    claims = jwt.decode(made.data["service_account_token"], options={"verify_signature": False})
-    assert (claims["aud"], claims["exp"] - claims["iat"], made.lease_duration) == (["a", "b"], 1200, 1200)
+    response = await create(server, role, kubernetes_namespace="shop", ttl="20m", audiences="a,b")
+    claims = jwt.decode(response.data["service_account_token"], options={"verify_signature": False})
+    assert (claims["aud"], claims["exp"] - claims["iat"], response.lease_duration) == (["a", "b"], 1200, 1200)
     assert claims["sub"] == "system:serviceaccount:shop:web"
     with pytest.raises(InvalidRequest, match="does not match"):
         await create(server, role, kubernetes_namespace="test")
-    made = await server.call("update", "kubernetes/creds/r", {"kubernetes_namespace": "shop", "ttl": 60})
-    assert made.warnings == ["the token remains valid for 10m0s, the minimum of Kubernetes"]
+    response = await server.call("update", "kubernetes/creds/r", {"kubernetes_namespace": "shop", "ttl": 60})
+    assert response.warnings == ["the token remains valid for 10m0s, the minimum of Kubernetes"]
 
 
 async def test_nothing_is_left_of_a_failed_request(server, kubernetes):

@@ -1,4 +1,4 @@
-"""The connection to the API server, and whose token is used for it."""
+"""Tests for the connection to the API server, and for which token it uses."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ AT = "kubernetes/config"
 
 @pytest.fixture
 def pod_of(tmp_path, monkeypatch, api):
-    """Puts the server into a pod of the service account caveau."""
+    """Return a function that simulates running in a pod with the service account caveau."""
 
     async def enter():
         monkeypatch.setattr(pod, "FOLDER", tmp_path)
@@ -29,8 +29,8 @@ def pod_of(tmp_path, monkeypatch, api):
 
 
 async def test_the_token_is_never_shown(server, api):
-    shown = (await server.call("read", AT)).data
-    assert shown == {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "disable_local_ca_jwt": False}
+    config = (await server.call("read", AT)).data
+    assert config == {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "disable_local_ca_jwt": False}
 
 
 async def test_a_change_keeps_the_other_settings(server, api):
@@ -75,7 +75,9 @@ async def test_in_a_pod_nothing_has_to_be_configured(server, api, pod_of):
 
 
 async def test_other_namespaces_need_a_token_of_their_own(server, api, pod_of):
-    """Otherwise, whoever may enable an engine there could create accounts with all rights of the server's pod."""
+    """Otherwise, anyone who can enable an engine there could create accounts with the permissions of the server's
+    pod.
+    """
     await pod_of()
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "team/sys/mounts/kubernetes", {"type": "kubernetes"})
@@ -89,8 +91,8 @@ async def test_other_namespaces_need_a_token_of_their_own(server, api, pod_of):
 
 
 async def test_check_names_missing_permissions(server, api):
-    found = (await server.call("read", "kubernetes/check")).data
-    assert (found["kubernetes_host"], found["missing"]) == (api.address, [])
+    check = (await server.call("read", "kubernetes/check")).data
+    assert (check["kubernetes_host"], check["missing"]) == (api.address, [])
     api.objects.add("serviceaccounts", "test", "weak")
     rule = {"apiGroups": [""], "resources": ["serviceaccounts/token"], "verbs": ["create"]}
     api.objects.add("roles", "test", "tokens", rules=[rule])
@@ -100,12 +102,12 @@ async def test_check_names_missing_permissions(server, api):
     )  # fmt: skip
     await server.call("update", AT, {"service_account_jwt": api.token("test", "weak")})
     assert (await server.call("read", "kubernetes/check")).data["allowed"] == []
-    found = (await server.call("read", "kubernetes/check", {"kubernetes_namespace": "test"})).data
-    assert found["allowed"] == ["create serviceaccounts/token"]
-    assert "delete clusterroles" in found["missing"]
+    check = (await server.call("read", "kubernetes/check", {"kubernetes_namespace": "test"})).data
+    assert check["allowed"] == ["create serviceaccounts/token"]
+    assert "delete clusterroles" in check["missing"]
 
 
 async def test_unwise_settings_are_accepted_with_a_warning(server):
     settings = {"kubernetes_host": "http://127.0.0.1:8001", "kubernetes_ca_cert": "x", "service_account_jwt": "x"}
     warnings = (await server.call("update", AT, settings)).warnings
-    assert [each.split(" ")[0] for each in warnings] == ["kubernetes_host", "kubernetes_ca_cert"]
+    assert [warning.split(" ")[0] for warning in warnings] == ["kubernetes_host", "kubernetes_ca_cert"]

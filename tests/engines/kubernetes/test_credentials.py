@@ -1,4 +1,4 @@
-"""Tokens of service accounts, and what is left of them in Kubernetes."""
+"""Tests for service account tokens, and for the cleanup of the objects created for them."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ async def create(server, role, **request):
 
 
 def new(api):
-    """The names of the objects that did not exist before."""
-    known = {"caveau", "web", "list-pods", "rights-of-caveau"}
-    return {place.resource: place.name for place in api.objects.stored if place.name not in known}
+    """Return the names of the objects that the engine has created, by resource type."""
+    initial_names = {"caveau", "web", "list-pods", "rights-of-caveau"}
+    return {key.resource: key.name for key in api.objects.stored if key.name not in initial_names}
 
 
 def claims(response):
@@ -46,38 +46,38 @@ async def revoke(server, response):
 
 
 async def test_a_token_of_an_existing_account(server, api):
-    made = await create(server, EXISTING, ttl="1h", audiences="vault")
-    assert made.data | {"service_account_token": ""} == {
+    response = await create(server, EXISTING, ttl="1h", audiences="vault")
+    assert response.data | {"service_account_token": ""} == {
         "service_account_name": "web", "service_account_namespace": "shop", "service_account_token": "",
     }  # fmt: skip
-    found = claims(made)
-    assert (found["exp"] - found["iat"], found["aud"]) == (3600, ["vault"])
-    assert (made.lease_duration, made.renewable) == (3600, False)
-    await revoke(server, made)
+    token_claims = claims(response)
+    assert (token_claims["exp"] - token_claims["iat"], token_claims["aud"]) == (3600, ["vault"])
+    assert (response.lease_duration, response.renewable) == (3600, False)
+    await revoke(server, response)
     assert "serviceaccounts" not in new(api)
     assert "web" in api.objects.names("serviceaccounts")
 
 
 async def test_no_token_outlives_the_limit_of_its_role(server, api):
-    """Kubernetes has a minimum. Only new accounts can be deleted before it has passed."""
+    """Kubernetes enforces a minimum token lifetime. Only new accounts can be deleted before it has passed."""
     with pytest.raises(InvalidRequest, match="more than the role's token_max_ttl of 1m0s"):
         await create(server, {**EXISTING, "token_max_ttl": "1m"})
-    made = await create(server, {**BOUND, "service_account_name": "", "token_max_ttl": "1m"})
-    assert made.lease_duration == 60
+    response = await create(server, {**BOUND, "service_account_name": "", "token_max_ttl": "1m"})
+    assert response.lease_duration == 60
 
 
 async def test_an_account_with_an_existing_role(server, api):
-    made = await create(server, {**BOUND, "extra_labels": {"team": "a"}, "extra_annotations": "b=c"})
-    name = made.data["service_account_name"]
+    response = await create(server, {**BOUND, "extra_labels": {"team": "a"}, "extra_annotations": "b=c"})
+    name = response.data["service_account_name"]
     assert name.startswith("v-root-r-")
     assert new(api) == {"serviceaccounts": name, "rolebindings": name}
     assert api.objects.may(f"system:serviceaccount:shop:{name}", "list", "", "pods", "shop")
     assert not api.objects.may(f"system:serviceaccount:shop:{name}", "list", "", "pods", "test")
-    for each in api.objects.stored.values():
-        if each["metadata"]["name"] == name:
-            assert each["metadata"]["labels"] == {"app.kubernetes.io/managed-by": "Caveau", "team": "a"}
-            assert each["metadata"]["annotations"] == {"b": "c"}
-    await revoke(server, made)
+    for obj in api.objects.stored.values():
+        if obj["metadata"]["name"] == name:
+            assert obj["metadata"]["labels"] == {"app.kubernetes.io/managed-by": "Caveau", "team": "a"}
+            assert obj["metadata"]["annotations"] == {"b": "c"}
+    await revoke(server, response)
     assert new(api) == {}
 
 
@@ -87,22 +87,22 @@ async def test_an_account_with_an_existing_role(server, api):
     ("clusterrole", True, {"serviceaccounts", "clusterrolebindings", "clusterroles"}),
 ])  # fmt: skip
 async def test_an_account_with_a_role_of_its_own(server, api, kind, wide, objects):
-    made = await create(server, {**GENERATED, "kubernetes_role_type": kind}, cluster_role_binding=wide)
-    user = f"system:serviceaccount:shop:{made.data['service_account_name']}"
+    response = await create(server, {**GENERATED, "kubernetes_role_type": kind}, cluster_role_binding=wide)
+    user = f"system:serviceaccount:shop:{response.data['service_account_name']}"
     assert new(api).keys() == objects
     assert api.objects.may(user, "list", "", "pods", "shop")
     assert api.objects.may(user, "list", "", "pods", "test") == wide
-    await revoke(server, made)
+    await revoke(server, response)
     assert new(api) == {}
 
 
 async def test_what_somebody_else_has_deleted_is_no_obstacle(server, api):
-    made = await create(server, GENERATED)
-    for place in [each for each in api.objects.stored if each.resource == "roles" and each.name != "list-pods"]:
-        del api.objects.stored[place]
+    response = await create(server, GENERATED)
+    for stale_key in [key for key in api.objects.stored if key.resource == "roles" and key.name != "list-pods"]:
+        del api.objects.stored[stale_key]
     api.objects.collect()
     assert new(api) == {}
-    await revoke(server, made)
+    await revoke(server, response)
 
 
 async def test_an_expired_lease_removes_the_account(server, api):
@@ -125,17 +125,17 @@ async def test_an_expired_lease_removes_the_account(server, api):
     ({}, {"ttl": 60}, 60, 600, "the token remains valid for 10m0s"),
 ])  # fmt: skip
 async def test_lifetimes(server, role, request_, ttl, valid, warning):
-    made = await create(server, {**EXISTING, **role}, **request_)
-    assert made.lease_duration == ttl
-    assert claims(made)["exp"] - claims(made)["iat"] == valid
-    assert [each for each in made.warnings if warning in each] if warning else not made.warnings
+    response = await create(server, {**EXISTING, **role}, **request_)
+    assert response.lease_duration == ttl
+    assert claims(response)["exp"] - claims(response)["iat"] == valid
+    assert [text for text in response.warnings if warning in text] if warning else not response.warnings
 
 
 async def test_a_cluster_that_limits_tokens_limits_the_lease(server, api):
     api.longest = 3600
-    made = await create(server, EXISTING, ttl="24h")
-    assert made.lease_duration == 3600
-    assert made.warnings == ["the API server limits the lifetime of tokens to 1h0m0s"]
+    response = await create(server, EXISTING, ttl="24h")
+    assert response.lease_duration == 3600
+    assert response.warnings == ["the API server limits the lifetime of tokens to 1h0m0s"]
 
 
 @pytest.mark.parametrize(("role", "namespace", "allowed"), [
@@ -161,19 +161,21 @@ async def test_only_allowed_namespaces_get_tokens(server, role, namespace, allow
 
 
 async def test_names_are_such_that_kubernetes_accepts_them(server, api):
-    """Underscores and capitals are allowed in names here, but not there."""
+    """Caveau allows underscores and capital letters in names, but Kubernetes does not."""
     await server.call("update", "kubernetes/roles/My_Role", BOUND)
     name = (await server.call("update", "kubernetes/creds/My_Role")).data["service_account_name"]
     assert name.startswith("v-root-my-role-")
-    made = await create(server, {**BOUND, "name_template": "Shop_{{.RoleName}}-{{random 20}}."})
-    assert made.data["service_account_name"].startswith("shop-r-")
+    response = await create(server, {**BOUND, "name_template": "Shop_{{.RoleName}}-{{random 20}}."})
+    assert response.data["service_account_name"].startswith("shop-r-")
 
 
 async def test_a_name_that_exists_already_stays_with_its_owner(server, api):
     role = {**BOUND, "name_template": "shop"}
     outcomes = await asyncio.gather(*(create(server, role) for _ in range(3)), return_exceptions=True)
-    [made] = [each for each in outcomes if not isinstance(each, Exception)]
-    assert all("add {{random 20}} to the name_template" in str(each) for each in outcomes if each is not made)
+    [response] = [outcome for outcome in outcomes if not isinstance(outcome, Exception)]
+    assert all(
+        "add {{random 20}} to the name_template" in str(outcome) for outcome in outcomes if outcome is not response
+    )
     await settled(server)
     assert new(api) == {"serviceaccounts": "shop", "rolebindings": "shop"}
     with pytest.raises(InvalidRequest, match="already exists"):  # the account, and not its binding
@@ -185,24 +187,24 @@ async def test_a_name_that_exists_already_stays_with_its_owner(server, api):
 
 
 async def settled(server):
-    """Wait until the server has undone what failed requests have left."""
+    """Wait until the server has rolled back all failed requests."""
     await asyncio.gather(*server.tenant.running("recover "))
     assert not await server.tenant.intents.all()
 
 
 @pytest.mark.parametrize("broken", [1, 2, 3, 4, 5])
 async def test_an_outage_at_any_step_leaves_nothing(server, api, monkeypatch, broken):
-    """The steps: a trial, the role, the binding, the account and the token."""
+    """The steps are a dry run, the role, the binding, the account and the token."""
     await server.call("update", "kubernetes/roles/r", GENERATED)
-    answer, posts = api.answer, []
+    handle, posts = api.answer, []
 
-    def failing(method, path, *more):
+    def failing(method, path, *args):
         if method == "POST":
             posts.append(path)
             if len(posts) == broken:
-                answer(method, path, *more)  # it has happened, but nobody learns of it
+                handle(method, path, *args)  # the change is applied, but the response is lost
                 return 504, {"message": "timeout"}
-        return answer(method, path, *more)
+        return handle(method, path, *args)
 
     monkeypatch.setattr(api, "answer", failing)
     with pytest.raises(InvalidRequest, match="504: timeout"):
@@ -233,8 +235,8 @@ async def test_an_api_server_with_too_many_requests_is_asked_again(server, api):
 
 async def test_the_mount_can_be_removed_without_the_cluster(server):
     await create(server, GENERATED)
-    gone = {"kubernetes_host": f"https://{NOWHERE}", "service_account_jwt": "x"}
-    await server.call("update", "kubernetes/config", gone)
+    unreachable = {"kubernetes_host": f"https://{NOWHERE}", "service_account_jwt": "x"}
+    await server.call("update", "kubernetes/config", unreachable)
     await server.call("update", "sys/leases/revoke-force/kubernetes")
     await server.call("delete", "sys/mounts/kubernetes")
     assert "kubernetes/" not in (await server.call("read", "sys/mounts")).data

@@ -1,4 +1,4 @@
-"""A server that dies while it creates accounts leaves none behind."""
+"""Kills Caveau while it creates service accounts. After a restart, it must delete the orphaned ones."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from caveau.tests.killing import Caveau, give_back, killed_amid
 
 from .test_credentials import GENERATED
 
-pytestmark = pytest.mark.long  # those of databases and directories show in every run what all engines share
+pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 
 
 def test_no_account_outlives_the_server(api, tmp_path):
@@ -17,9 +17,9 @@ def test_no_account_outlives_the_server(api, tmp_path):
         caveau("PUT", "kubernetes/config", kubernetes_host=api.address, kubernetes_ca_cert=api.ca,
                service_account_jwt=api.token("caveau", "caveau", seconds=7200))  # fmt: skip
         caveau("PUT", "kubernetes/roles/r", **GENERATED)
-        answered = killed_amid(caveau, "kubernetes/creds/r", 12, "POST")
+        responses = killed_amid(caveau, "kubernetes/creds/r", 12, "POST")
     assert set(api.objects.stored) > before
     with caveau.run():
-        give_back(caveau, "kubernetes/creds/r", answered)
+        give_back(caveau, "kubernetes/creds/r", responses)
     api.objects.collect()
     assert set(api.objects.stored) == before

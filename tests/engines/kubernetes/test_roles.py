@@ -1,4 +1,4 @@
-"""Roles: what clients send, what is refused, and what Terraform finds again."""
+"""Tests for roles: client requests, validation, and what Terraform reads back."""
 
 from __future__ import annotations
 
@@ -17,33 +17,33 @@ async def write(server, **role):
 
 
 async def test_terraform_finds_what_it_has_written(server, api):
-    """The requests of its resources for the engine and a role: create, read, change, delete."""
+    """Send the create, read, update and delete requests of Terraform's engine and role resources."""
     async with serving(server) as client:
 
-        async def ask(method, path, **body):
-            answer = await client.ask(method, f"/v1/{path}", body or None)
-            return answer.status, answer.json.get("data") if answer.body else None
+        async def send(method, path, **body):
+            response = await client.ask(method, f"/v1/{path}", body or None)
+            return response.status, response.json.get("data") if response.body else None
 
-        assert await ask("POST", "sys/mounts/k8s", type="kubernetes") == (204, None)
+        assert await send("POST", "sys/mounts/k8s", type="kubernetes") == (204, None)
         config = {"kubernetes_ca_cert": api.ca, "disable_local_ca_jwt": True, "kubernetes_host": api.address}
-        assert await ask("PUT", "k8s/config", **config, service_account_jwt="x") == (204, None)
-        assert await ask("GET", "k8s/config") == (200, config)
+        assert await send("PUT", "k8s/config", **config, service_account_jwt="x") == (204, None)
+        assert await send("GET", "k8s/config") == (200, config)
         role = {
             "allowed_kubernetes_namespaces": ["web", "api"], "allowed_kubernetes_namespace_selector": "",
             "token_max_ttl": 43200, "token_default_ttl": 21600, "service_account_name": "", "kubernetes_role_name": "x",
             "kubernetes_role_type": "Role", "generated_role_rules": "", "name_template": "",
             "extra_annotations": {"env": "development"}, "extra_labels": {"id": "abc123"},
         }  # fmt: skip
-        assert await ask("PUT", "k8s/roles/r", **role) == (204, None)
-        shown = {"name": "r", "token_default_audiences": None, **role}
-        assert await ask("GET", "k8s/roles/r") == (200, shown)
+        assert await send("PUT", "k8s/roles/r", **role) == (204, None)
+        expected = {"name": "r", "token_default_audiences": None, **role}
+        assert await send("GET", "k8s/roles/r") == (200, expected)
         change = {"kubernetes_role_name": "", "service_account_name": "web"}
-        assert await ask("PUT", "k8s/roles/r", **change) == (204, None)
-        assert await ask("GET", "k8s/roles/r") == (200, {**shown, **change})
+        assert await send("PUT", "k8s/roles/r", **change) == (204, None)
+        assert await send("GET", "k8s/roles/r") == (200, {**expected, **change})
         for _ in range(2):
-            assert await ask("DELETE", "k8s/roles/r") == (204, None)
-        assert await ask("GET", "k8s/roles/r") == (404, None)
-        assert await ask("DELETE", "sys/mounts/k8s") == (204, None)
+            assert await send("DELETE", "k8s/roles/r") == (204, None)
+        assert await send("GET", "k8s/roles/r") == (404, None)
+        assert await send("DELETE", "sys/mounts/k8s") == (204, None)
 
 
 @pytest.mark.parametrize(("change", "problem"), [
@@ -93,8 +93,8 @@ async def test_what_is_unwise_is_accepted_with_a_warning(server, change, warning
 async def test_settings_of_newer_vaults(server):
     role = {"kubernetes_role_ref_type": "clusterrole", "metadata": {"owner": "ann"}}
     await write(server, allowed_kubernetes_namespaces="*", kubernetes_role_name="view", **role)
-    shown = (await server.call("read", "kubernetes/roles/R")).data
-    assert (shown["kubernetes_role_ref_type"], shown["metadata"]) == ("ClusterRole", {"owner": "ann"})
+    role_data = (await server.call("read", "kubernetes/roles/R")).data
+    assert (role_data["kubernetes_role_ref_type"], role_data["metadata"]) == ("ClusterRole", {"owner": "ann"})
     with pytest.raises(InvalidRequest, match="must match kubernetes_role_type when generated_role_rules is set"):
         await write(server, kubernetes_role_name="", generated_role_rules='{"rules": []}')
 

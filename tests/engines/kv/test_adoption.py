@@ -1,4 +1,4 @@
-"""Secrets of Vault and OpenBao are taken over with everything that clients can ask about them."""
+"""Tests that KV secrets are migrated from Vault and OpenBao with all data and metadata that clients can read."""
 
 from __future__ import annotations
 
@@ -13,15 +13,17 @@ from caveau.tests.adopting import AWARE_UUID, adopt_mount, protobuf
 DONE = protobuf({1: {1: 1_700_000_000}, 2: 1})
 ANN = {1: "userpass-ann", 3: "e-1", 4: "e-1"}
 UNKNOWN = {"created_by": None, "deleted_by": None}
-CREATED, NOW = 1_700_000_000, 1_750_000_000  # the latter is the clock of the server
+CREATED, NOW = 1_700_000_000, 1_750_000_000  # NOW is the server's clock
 
 
 def version_2(entries: dict[str, Any], upgrading: bytes | None = DONE) -> dict[str, Any]:
+    """Return ``entries`` under the storage keys of a Vault KV version 2 mount, with its salt and upgrade marker."""
     stored = {f"{AWARE_UUID}/{key}": value for key, value in {"salt": b"salty", **entries}.items()}
     return stored | ({f"{AWARE_UUID}/upgrading": upgrading} if upgrading else {})
 
 
 def data(path: str, number: int, text: bytes) -> dict[str, bytes]:
+    """Return the storage entry that Vault writes for one version of a secret."""
     name = hashlib.sha256(f"salty{path}|{number}".encode()).hexdigest()
     return {f"versions/{name[:3]}/{name[3:]}": protobuf({1: text, 2: {1: CREATED}})}
 
@@ -88,7 +90,7 @@ async def test_settings_of_the_mount_and_secrets_without_versions(server):
 async def test_a_version_without_its_data_is_reported(server):
     metadata = protobuf({1: "a", 2: [{1: 1, 2: {1: {1: CREATED}}}], 3: 1, 5: {1: CREATED}})
     report = await adopt_mount(server, "kv", version_2({"metadata/x": metadata}), version="2")
-    assert [each.path for each in report.left] == ["kv/data/a?version=1"]
+    assert [item.path for item in report.left] == ["kv/data/a?version=1"]
     assert (await server.call("read", "kv/data/a")).status == 404
 
 
@@ -105,9 +107,9 @@ async def test_a_change_from_version_1_that_was_interrupted_is_completed(server,
 async def test_version_1(server):
     report = await adopt_mount(server, "kv", {"a/b": b'{"ttl":"30m","n":12345678901234567890123}', "G": {"x": "y"}})
     assert not report.left
-    found = await server.call("read", "kv/a/b")
-    assert found.lease_duration == 1800
-    assert orjson.dumps(found.data) == b'{"ttl":"30m","n":12345678901234567890123}'
+    response = await server.call("read", "kv/a/b")
+    assert response.lease_duration == 1800
+    assert orjson.dumps(response.data) == b'{"ttl":"30m","n":12345678901234567890123}'
     assert await read(server, "kv/G") == {"x": "y"}
     with pytest.raises(NotFound):
         await server.call("read", "kv/a")

@@ -1,4 +1,4 @@
-"""The metadata of a secret say who has created and deleted its versions."""
+"""Tests that a secret's metadata records who created and deleted each version."""
 
 from __future__ import annotations
 
@@ -13,9 +13,11 @@ ANN = {"actor": "userpass-ann, the first", "client_id": "e-1", "entity_id": "e-1
 
 
 async def _authors(kv2):
-    """Who has changed the secret last, and who has created and deleted each version."""
+    """Return who last updated the secret, and who created and deleted each version."""
     secret = (await kv2("read", "metadata/a")).data
-    versions = {number: (each["created_by"], each["deleted_by"]) for number, each in secret["versions"].items()}
+    versions = {
+        number: (version["created_by"], version["deleted_by"]) for number, version in secret["versions"].items()
+    }
     return secret["last_updated_by"], versions
 
 
@@ -63,6 +65,6 @@ def test_older_servers_can_ignore_the_authors_and_older_records_have_none():
     older = Secret(current_version=1, versions={"1": "t"})
     assert older.encode().endswith(b',{"1":"t"}]')
     assert len(orjson.loads(secret.encode())) == len(orjson.loads(older.encode()))
-    assert [Secret.decode(each.encode()) for each in (secret, older)] == [secret, older]
+    assert [Secret.decode(record.encode()) for record in (secret, older)] == [secret, older]
     elsewhere = older.encode()[:-1] + b',{"created_by?":{"1":"create,,id,token"}}]'
     assert Secret.decode(elsewhere) == secret

@@ -33,8 +33,8 @@ async def test_settings(kv2, given, shown):
 async def test_settings_not_given_stay(kv2):
     await kv2("update", "config", max_versions=5, cas_required=True, delete_version_after="1h")
     await kv2("update", "config", max_versions=0)
-    shown = {"cas_required": True, "delete_version_after": "1h0m0s"}
-    assert (await kv2("read", "config")).data == DEFAULTS | shown
+    expected = {"cas_required": True, "delete_version_after": "1h0m0s"}
+    assert (await kv2("read", "config")).data == DEFAULTS | expected
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,8 @@ def _version(number, *, created=START, deletion=None, destroyed=False, custom=No
 
 
 async def test_writing_answers_with_the_version(kv2):
-    answer = await kv2("update", "data/a/b", data={"x": 1})
-    assert (answer.status, answer.data) == (200, _version(1))
+    response = await kv2("update", "data/a/b", data={"x": 1})
+    assert (response.status, response.data) == (200, _version(1))
 
 
 @pytest.mark.parametrize("version", [None, 0, -1, "2", 2, ""])
@@ -28,8 +28,8 @@ async def test_reading_the_latest_version(kv2, version):
     await kv2("update", "data/a", data={"x": 1})
     kv2.clock.advance(5)
     await kv2("update", "data/a", data={"y": {"z": [2]}})
-    answer = await kv2("read", "data/a", {} if version is None else {"version": version})
-    assert (answer.status, answer.data) == (
+    response = await kv2("read", "data/a", {} if version is None else {"version": version})
+    assert (response.status, response.data) == (
         200,
         {"data": {"y": {"z": [2]}}, "metadata": _version(2, created=START + 5)},
     )
@@ -38,8 +38,8 @@ async def test_reading_the_latest_version(kv2, version):
 async def test_reading_an_earlier_version(kv2):
     await kv2("update", "data/a", data={"x": 1})
     await kv2("update", "data/a", data={"x": 2})
-    answer = await kv2("read", "data/a", version="1")
-    assert answer.data == {"data": {"x": 1}, "metadata": _version(1)}
+    response = await kv2("read", "data/a", version="1")
+    assert response.data == {"data": {"x": 1}, "metadata": _version(1)}
 
 
 @pytest.mark.parametrize(
@@ -125,14 +125,14 @@ async def test_check_and_set_required_by_the_mount_or_the_secret(kv2, path, opti
 
 async def test_parameters_of_reads_are_accepted_in_writes(kv2):
     assert (await kv2("update", "data/a", data={}, version=1)).warnings == []
-    answer = await kv2("update", "data/a", data={}, zip=1)
-    assert answer.warnings == ["Endpoint ignored these unrecognized parameters: [zip]"]
+    response = await kv2("update", "data/a", data={}, zip=1)
+    assert response.warnings == ["Endpoint ignored these unrecognized parameters: [zip]"]
 
 
 async def test_patching_merges_into_the_latest_version(kv2):
     await kv2("update", "data/a", data={"x": 0, "y": {"z": 1, "k": 2}, "w": 2**70})
-    answer = await kv2("patch", "data/a", data={"x": None, "y": {"z": 3, "q": None}, "n": {"a": None, "b": 1}})
-    assert answer.data == _version(2)
+    response = await kv2("patch", "data/a", data={"x": None, "y": {"z": 3, "q": None}, "n": {"a": None, "b": 1}})
+    assert response.data == _version(2)
     assert (await kv2("read", "data/a")).data["data"] == {"n": {"b": 1}, "w": 2**70, "y": {"k": 2, "z": 3}}
     assert (await kv2("read", "data/a", version=1)).data["data"]["x"] == 0
 
@@ -174,18 +174,18 @@ def test_merge_patch(target, change, result):
 async def test_patching_what_is_not_there_answers_404_without_a_body(kv2, settings_only):
     if settings_only:
         await kv2("update", "metadata/a", max_versions=1)
-    answer = await kv2("patch", "data/a", data={"x": 1}, options={"cas": 0})
-    assert (answer.status, answer.body, answer.data) == (404, b"", None)
+    response = await kv2("patch", "data/a", data={"x": 1}, options={"cas": 0})
+    assert (response.status, response.body, response.data) == (404, b"", None)
 
 
 async def test_patching_a_deleted_version_answers_404_with_what_it_is(kv2):
     await kv2("update", "data/a", data={"x": 1})
     await kv2("delete", "data/a")
-    answer = await kv2("patch", "data/a", data={"x": 2})
-    assert (answer.status, answer.data) == (404, _version(1, deletion=START))
+    response = await kv2("patch", "data/a", data={"x": 2})
+    assert (response.status, response.data) == (404, _version(1, deletion=START))
     await kv2("update", "destroy/a", versions=[1])
-    answer = await kv2("patch", "data/a", data={"x": 2})
-    assert (answer.status, answer.data) == (404, _version(1, deletion=START, destroyed=True))
+    response = await kv2("patch", "data/a", data={"x": 2})
+    assert (response.status, response.data) == (404, _version(1, deletion=START, destroyed=True))
 
 
 async def test_a_deleted_version_answers_404_with_what_it_is(kv2):
@@ -194,12 +194,12 @@ async def test_a_deleted_version_answers_404_with_what_it_is(kv2):
     await kv2("update", "data/a", data={"x": 2})
     kv2.clock.advance(3)
     assert (await kv2("delete", "data/a")).status == 204
-    answer = await kv2("read", "data/a")
+    response = await kv2("read", "data/a")
     gone = _version(2, deletion=START + 3, custom={"k": "v"})
-    assert (answer.status, answer.data) == (404, {"data": None, "metadata": gone})
+    assert (response.status, response.data) == (404, {"data": None, "metadata": gone})
     assert (await kv2("read", "data/a", version=1)).status == 200
     kv2.clock.advance(3)
-    await kv2("delete", "data/a")  # deleted already: the time stays
+    await kv2("delete", "data/a")  # already deleted, so the deletion time is unchanged
     assert (await kv2("read", "data/a")).data["metadata"] == gone
 
 
@@ -265,14 +265,14 @@ async def test_a_lower_limit_takes_effect_with_the_next_write(kv2):
 async def test_versions_delete_themselves(kv2, mount_seconds, secret_seconds, lifetime):
     await kv2("update", "config", delete_version_after=mount_seconds)
     await kv2("update", "metadata/a", delete_version_after=secret_seconds)
-    answer = await kv2("update", "data/a", data={"x": 1})
-    assert answer.data == _version(1, deletion=None if lifetime is None else START + lifetime)
+    response = await kv2("update", "data/a", data={"x": 1})
+    assert response.data == _version(1, deletion=None if lifetime is None else START + lifetime)
     kv2.clock.advance((lifetime or 10**6) - 1)
     assert (await kv2("read", "data/a")).status == 200
     kv2.clock.advance(1)
-    answer = await kv2("read", "data/a")
-    assert answer.status == (200 if lifetime is None else 404)
-    assert (answer.data["data"] is None) == (lifetime is not None)
+    response = await kv2("read", "data/a")
+    assert response.status == (200 if lifetime is None else 404)
+    assert (response.data["data"] is None) == (lifetime is not None)
 
 
 async def test_existence_tells_create_from_update(kv2):
@@ -306,8 +306,8 @@ async def test_a_version_destroyed_between_the_two_reads_of_a_read_is_a_404(kv2)
         return await real(storage, path, number)
 
     engine.data = late
-    answer = await kv2("read", "data/a")
-    assert (answer.status, answer.data["metadata"]["destroyed"]) == (404, True)
+    response = await kv2("read", "data/a")
+    assert (response.status, response.data["metadata"]["destroyed"]) == (404, True)
 
 
 async def test_lost_data_is_an_error_and_no_empty_secret(kv2):
@@ -340,8 +340,8 @@ DEEP = {"a": {"b": {"c": 1, "e": {}}, "x": [{"y": 1}]}, "n": None, "s": "secret"
 async def test_subkeys_show_names_without_values(kv2, depth, subkeys):
     await kv2("update", "data/a", data=DEEP)
     await kv2("update", "data/a", data={})
-    answer = await kv2("read", "subkeys/a", version=1, depth=depth)
-    assert (answer.status, answer.data) == (200, {"metadata": _version(1), "subkeys": subkeys})
+    response = await kv2("read", "subkeys/a", version=1, depth=depth)
+    assert (response.status, response.data) == (200, {"metadata": _version(1), "subkeys": subkeys})
 
 
 @pytest.mark.parametrize("data", [None, {}])
@@ -364,8 +364,8 @@ async def test_subkeys_of_the_deepest_data(kv2):
 async def test_subkeys_of_a_deleted_version(kv2):
     await kv2("update", "data/a", data=DEEP)
     await kv2("delete", "data/a")
-    answer = await kv2("read", "subkeys/a")
-    assert (answer.status, answer.data) == (404, {"metadata": _version(1, deletion=START), "subkeys": None})
+    response = await kv2("read", "subkeys/a")
+    assert (response.status, response.data) == (404, {"metadata": _version(1, deletion=START), "subkeys": None})
 
 
 @pytest.mark.parametrize("path", ["nothing", "a/", ""])

@@ -1,4 +1,4 @@
-"""Secrets that were deleted with their history can be restored for a while."""
+"""Tests for restoring secrets that were deleted with all their versions, within the retention period."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ DAY = 86400
 
 @pytest.fixture
 async def server():
-    made = await Server(keep_deleted_for=DAY).start(("kv-v2",))
-    yield made
-    await made.core.stop()
+    server = await Server(keep_deleted_for=DAY).start(("kv-v2",))
+    yield server
+    await server.core.stop()
 
 
 async def write(server, *values: str, path: str = "team/app") -> None:
@@ -25,8 +25,8 @@ async def write(server, *values: str, path: str = "team/app") -> None:
 
 
 async def value(server, version: int = 0) -> str:
-    answer = await server.call("read", "kv-v2/data/team/app", {"version": version})
-    return orjson.loads(orjson.dumps(answer.data["data"]))["v"]
+    response = await server.call("read", "kv-v2/data/team/app", {"version": version})
+    return orjson.loads(orjson.dumps(response.data["data"]))["v"]
 
 
 async def test_a_deleted_secret_comes_back_with_its_history(server):
@@ -37,9 +37,9 @@ async def test_a_deleted_secret_comes_back_with_its_history(server):
         await server.call("read", "kv-v2/data/team/app")
     assert (await server.call("list", "kv-v2/deleted")).data == {"keys": ["team/"]}
     assert (await server.call("list", "kv-v2/deleted/team")).data == {"keys": ["app"]}
-    shown = (await server.call("read", "kv-v2/deleted/team/app")).data
-    assert shown.pop("restorable_until")
-    assert shown == before
+    metadata = (await server.call("read", "kv-v2/deleted/team/app")).data
+    assert metadata.pop("restorable_until")
+    assert metadata == before
     await server.call("update", "kv-v2/restore/team/app")
     assert (await server.call("read", "kv-v2/metadata/team/app")).data == before
     assert (await value(server), await value(server, 1)) == ("two", "one")
@@ -63,7 +63,7 @@ async def test_nothing_is_left_when_the_time_is_over(server):
     await write(server, "new")
     await server.call("delete", "kv-v2/metadata/team/app")
     server.clock.advance(DAY / 2 + 1)
-    await server.reap()  # of the first deletion
+    await server.reap()  # purges the first deletion
     assert (await server.call("read", "kv-v2/deleted/team/app")).data
     server.clock.advance(DAY / 2)
     await server.reap()
@@ -77,11 +77,11 @@ async def test_a_deleted_secret_can_be_destroyed_at_once(server):
     assert not await server.tenant.store.keys(server.tenant.router.get("kv-v2/").prefix, "", 10)
 
 
-# Whoever destroys a version can rely on it
+# Destroyed versions stay destroyed
 
 
 async def stored(server, value: str) -> bool:
-    """Whether a value is anywhere in the store."""
+    """Return whether a value is anywhere in storage."""
     return any(orjson.dumps({"v": value}) in entry for entry in (await server.plain()).values())
 
 
@@ -93,7 +93,7 @@ async def test_a_destroyed_version_of_a_deleted_secret_does_not_come_back(server
     await server.call("update", "kv-v2/restore/team/app")
     assert await value(server) == "second"
     versions = (await server.call("read", "kv-v2/metadata/team/app")).data["versions"]
-    assert [each["destroyed"] for each in versions.values()] == [True, False]
+    assert [version["destroyed"] for version in versions.values()] == [True, False]
 
 
 async def test_nothing_is_kept_of_a_secret_without_versions(server):
@@ -169,20 +169,21 @@ async def test_a_deleted_secret_has_the_same_permissions_as_before(server, op, p
     await server.call("delete", "kv-v2/metadata/team/app")
     await server.policy("undo", UNDO)
     await server.policy("there", f'path "kv-v2/{other}" {{ capabilities = ["{capability}"] }}')
-    few = await server.token(["undo"])
-    missing = await refusal(server, op, f"kv-v2/{path}x", few)
-    assert await refusal(server, op, f"kv-v2/{path}", few) == missing.replace("x", "")  # it reveals nothing
+    limited_token = await server.token(["undo"])
+    missing = await refusal(server, op, f"kv-v2/{path}x", limited_token)
+    assert await refusal(server, op, f"kv-v2/{path}", limited_token) == missing.replace("x", "")  # it reveals nothing
     await server.call(op, f"kv-v2/{path}", token=await server.token(["undo", "there"]))
 
 
 async def refusal(server, op: str, path: str, token: str) -> str:
+    """Return the message with which a request is denied."""
     with pytest.raises(PermissionDenied) as refused:
         await server.call(op, path, token=token)
     return str(refused.value)
 
 
 async def test_a_version_that_was_deleted_before_stays_deleted(server):
-    """Only those who may undelete it can read it."""
+    """Only callers who may undelete the version can make it readable again."""
     await write(server, "one", "two")
     await server.call("update", "kv-v2/delete/team/app", {"versions": [2]})
     await server.call("delete", "kv-v2/metadata/team/app")
@@ -220,11 +221,11 @@ async def test_filters_of_lists_also_hide_deleted_secrets(server):
         path "kv-v2/metadata/team/app" { capabilities = ["read"] }
     """,
     )
-    some = await server.token(["undo", "some"])
+    filtered_token = await server.token(["undo", "some"])
     await write(server, "one", path="team/app")
     await write(server, "one", path="team/web")
-    assert (await server.call("list", "kv-v2/metadata/team", token=some)).data["keys"] == ["app"]
-    assert (await server.call("list", "kv-v2/deleted/team", token=some)).data["keys"] == ["app"]
+    assert (await server.call("list", "kv-v2/metadata/team", token=filtered_token)).data["keys"] == ["app"]
+    assert (await server.call("list", "kv-v2/deleted/team", token=filtered_token)).data["keys"] == ["app"]
 
 
 async def test_without_the_setting_a_deletion_is_permanent():

@@ -111,8 +111,8 @@ async def test_writing_no_setting_does_nothing(kv2, given):
 
 
 async def test_patching_what_is_not_there_answers_404_without_a_body(kv2):
-    answer = await kv2("patch", "metadata/a", max_versions=1)
-    assert (answer.status, answer.body) == (404, b"")
+    response = await kv2("patch", "metadata/a", max_versions=1)
+    assert (response.status, response.body) == (404, b"")
 
 
 LONG_KEY, LONG_VALUE = "k" * 129, "v" * 513
@@ -149,7 +149,7 @@ async def test_custom_metadata_at_its_limits(kv2):
     custom = {f"{n:0128}": "v" * 512 for n in range(64)}
     await kv2("update", "metadata/a", custom_metadata=custom)
     assert (await _metadata(kv2))["custom_metadata"] == custom
-    with pytest.raises(InvalidRequest, match="provided 65"):  # not by one patch after another either
+    with pytest.raises(InvalidRequest, match="provided 65"):  # successive patches cannot exceed the limit either
         await kv2("patch", "metadata/a", custom_metadata={"one more": "x"})
 
 
@@ -219,8 +219,10 @@ async def test_settings_of_the_mount_cannot_be_disabled_for_a_secret(kv2, op, na
     await kv2("update", "metadata/a", max_versions=1)
     assert (await kv2(op, "metadata/a", {name: False, "metadata_cas": 1})).warnings == []
     await kv2("update", "config", {name: True})
-    answer = await kv2(op, "metadata/a", {name: False, "metadata_cas": 2})
-    assert answer.warnings == [f'"{name}" set to false, but is mandated by backend config. This value will be ignored.']
+    response = await kv2(op, "metadata/a", {name: False, "metadata_cas": 2})
+    assert response.warnings == [
+        f'"{name}" set to false, but is mandated by backend config. This value will be ignored.'
+    ]
 
 
 @pytest.mark.parametrize("path", ["nothing", "", "a/", "d"])
@@ -275,8 +277,8 @@ async def _fill(kv2):
 )
 async def test_listing(kv2, top, folder, page, keys):
     await _fill(kv2)
-    answer = await kv2("list", top + folder, page)
-    assert (answer.data["keys"], answer.warnings) == (keys, [])
+    response = await kv2("list", top + folder, page)
+    assert (response.data["keys"], response.warnings) == (keys, [])
 
 
 @pytest.mark.parametrize("top", ["metadata", "detailed-metadata"])
@@ -303,7 +305,7 @@ async def test_scanning(kv2, top, page):
 
 @pytest.mark.parametrize("top", ["metadata", "detailed-metadata"])
 async def test_secrets_whose_latest_version_is_deleted_can_be_left_out(kv2, top):
-    """Unlike Vault, which also leaves out those that will be deleted later."""
+    """Vault differs: it also omits secrets that are only scheduled for deletion."""
     await _fill(kv2)
     await kv2("update", "metadata/later", delete_version_after="1h")
     await kv2("update", "data/later", data={})
@@ -311,10 +313,10 @@ async def test_secrets_whose_latest_version_is_deleted_can_be_left_out(kv2, top)
         await kv2("delete", f"data/{path}")
     await kv2("update", "data/s", data={})
     await kv2("update", "delete/s", versions=[1])
-    left = ["d", "d/", "e/", "later", "s"]
-    assert (await kv2("list", top, exclude_deleted=True)).data["keys"] == left
-    assert (await kv2("list", top, exclude_deleted=True, limit=2)).data["keys"] == left[:2]
-    assert (await kv2("list", top, exclude_deleted=True, limit=2, after="d/")).data["keys"] == left[2:4]
+    remaining = ["d", "d/", "e/", "later", "s"]
+    assert (await kv2("list", top, exclude_deleted=True)).data["keys"] == remaining
+    assert (await kv2("list", top, exclude_deleted=True, limit=2)).data["keys"] == remaining[:2]
+    assert (await kv2("list", top, exclude_deleted=True, limit=2, after="d/")).data["keys"] == remaining[2:4]
     assert "a" in (await kv2("list", top, exclude_deleted=False)).data["keys"]
     assert (await kv2("scan", f"{top}/d", exclude_deleted=True)).data["keys"] == ["x/1", "x/2"]
     kv2.clock.advance(3600)
@@ -327,9 +329,9 @@ async def test_secrets_whose_latest_version_is_deleted_can_be_left_out(kv2, top)
 @pytest.mark.parametrize(("op", "folders"), [("list", {"x/": {}}), ("scan", {})])
 async def test_details_are_the_metadata_of_each_secret(kv2, op, folders):
     await _fill(kv2)
-    answer = await kv2(op, "detailed-metadata/d")
-    secrets = {key: await _metadata(kv2, f"d/{key}") for key in answer.data["keys"] if not key.endswith("/")}
-    assert orjson.loads(orjson.dumps(answer.data["key_info"])) == folders | secrets
+    response = await kv2(op, "detailed-metadata/d")
+    secrets = {key: await _metadata(kv2, f"d/{key}") for key in response.data["keys"] if not key.endswith("/")}
+    assert orjson.loads(orjson.dumps(response.data["key_info"])) == folders | secrets
     assert "y" in secrets
 
 
@@ -347,8 +349,8 @@ async def test_other_requests_are_answered_during_a_long_listing(kv2, monkeypatc
         await kv2("update", f"data/f/{number}", data={})
         await kv2("update", f"data/{number}/a", data={})
     turns = 0
-    answer = asyncio.create_task(kv2(op, path))
-    while not answer.done():
+    listing = asyncio.create_task(kv2(op, path))
+    while not listing.done():
         turns += 1
         await asyncio.sleep(0)
     assert turns > least

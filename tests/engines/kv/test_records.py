@@ -1,4 +1,4 @@
-"""What is stored of a secret comes back as it was."""
+"""Tests that stored secret records survive encoding and decoding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events remind of secrets that expire, at the date in their custom metadata."""
+"""Tests for reminder events about secrets with an ``expires`` date in their custom metadata."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ class Subscriber:
 
 @pytest.fixture
 async def server():
-    made = await Server().start(("kv-v2",))
-    yield made
-    await made.core.stop()
+    server = await Server().start(("kv-v2",))
+    yield server
+    await server.core.stop()
 
 
 @pytest.fixture
@@ -39,6 +39,7 @@ def reminders(server) -> list[tuple[str, str]]:
 
 
 async def expire(server, days: int, path: str = "app") -> list[str]:
+    """Set a secret's ``expires`` date to ``days`` from now, and return the warnings."""
     date = datetime.fromtimestamp(server.clock.time() + days * DAY, UTC).isoformat()
     metadata = {"custom_metadata": {"expires": date}}
     return (await server.call("update", f"kv-v2/metadata/{path}", metadata)).warnings
@@ -48,7 +49,7 @@ async def pass_days(server, days: int) -> None:
     for _ in range(days):
         server.clock.advance(DAY)
         await server.reap()
-        await asyncio.sleep(0)  # events are distributed in a task of their own
+        await asyncio.sleep(0)  # events are distributed in a separate task
 
 
 async def test_reminders_come_before_and_at_the_date(server, reminders):
@@ -75,6 +76,6 @@ async def test_a_moved_secret_keeps_its_reminders(server, reminders):
 
 
 async def test_a_wrong_date_is_noticed(server):
-    answer = await server.call("update", "kv-v2/metadata/app", {"custom_metadata": {"expires": "next summer"}})
-    assert "not a date" in answer.warnings[0]
+    response = await server.call("update", "kv-v2/metadata/app", {"custom_metadata": {"expires": "next summer"}})
+    assert "not a date" in response.warnings[0]
     assert not await expire(server, 10)

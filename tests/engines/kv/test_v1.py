@@ -19,9 +19,9 @@ def test_other_versions_are_refused(version):
 
 async def test_a_written_secret_can_be_read(kv1):
     assert (await kv1("update", "a/b", user="u", nested={"list": [1, None, True, 1.5]})).status == 204
-    answer = await kv1("read", "a/b")
-    assert answer.status == 200
-    assert answer.data == {"nested": {"list": [1, None, True, 1.5]}, "user": "u"}
+    response = await kv1("read", "a/b")
+    assert response.status == 200
+    assert response.data == {"nested": {"list": [1, None, True, 1.5]}, "user": "u"}
 
 
 async def test_writing_replaces_the_whole_secret(kv1):
@@ -57,9 +57,9 @@ async def test_a_field_named_path_is_a_field_like_any_other(kv1):
 )
 async def test_ttl_in_the_data_tells_when_to_read_again(kv1, fields, seconds):
     await kv1("update", "a", fields)
-    answer = await kv1("read", "a")
-    assert answer.lease_duration == seconds
-    assert answer.data == fields
+    response = await kv1("read", "a")
+    assert response.lease_duration == seconds
+    assert response.data == fields
 
 
 async def test_the_default_lease_duration_is_the_mounts(kv1):
@@ -143,15 +143,15 @@ async def test_listing_an_empty_folder(kv1, path):
 )
 async def test_scanning(kv1, path, data):
     await _fill(kv1)
-    answer = await kv1("scan", path)
-    assert (answer.status, answer.data) == (200, data)
+    response = await kv1("scan", path)
+    assert (response.status, response.data) == (200, data)
 
 
 async def test_lists_are_not_paged(kv1):
     await _fill(kv1)
-    answer = await kv1("list", "", limit=1, after="a")
-    assert len(answer.data["keys"]) == 5
-    assert answer.warnings == ["Endpoint ignored these unrecognized parameters: [after limit]"]
+    response = await kv1("list", "", limit=1, after="a")
+    assert len(response.data["keys"]) == 5
+    assert response.warnings == ["Endpoint ignored these unrecognized parameters: [after limit]"]
 
 
 async def test_existence_tells_create_from_update(kv1):

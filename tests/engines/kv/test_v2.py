@@ -16,9 +16,9 @@ UNKNOWN = {"created_by": None, "deleted_by": None}
     [("read", "get"), ("list", "list"), ("scan", "scan"), ("update", "put"), ("patch", "patch"), ("delete", "delete")],
 )
 async def test_a_path_outside_the_api_is_explained(kv2, path, op, command):
-    answer = await kv2(op, path, {} if op in ("list", "scan") else {"value": "x"})
-    assert (answer.status, answer.data) == (404, None)
-    [warning] = answer.warnings
+    response = await kv2(op, path, {} if op in ("list", "scan") else {"value": "x"})
+    assert (response.status, response.data) == (404, None)
+    [warning] = response.warnings
     assert warning.startswith("Invalid path for a versioned K/V secrets engine.")
     assert f"kv {command}" in warning
 
@@ -26,9 +26,9 @@ async def test_a_path_outside_the_api_is_explained(kv2, path, op, command):
 @pytest.mark.parametrize("path", ["data", "metadata", "delete", "undelete", "destroy"])
 @pytest.mark.parametrize("op", ["read", "update", "patch", "delete"])
 async def test_the_roots_of_the_api_take_only_lists(kv2, path, op):
-    answer = await kv2(op, path)
-    assert answer.status == 404
-    assert answer.warnings == ["Non-listing operations on the root of a K/V v2 mount are not supported."]
+    response = await kv2(op, path)
+    assert response.status == 404
+    assert response.warnings == ["Non-listing operations on the root of a K/V v2 mount are not supported."]
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ async def test_listing_config_is_outside_the_api(kv2):
 
 
 async def test_small_numbers_keep_the_notation_of_terraform(kv1, kv2):
-    """Otherwise it plans to write them again."""
+    """Otherwise, Terraform plans to rewrite them."""
     await kv1("update", "a", n=0.000001)
     await kv2("update", "data/a", data={"n": 0.000001})
     await kv2("patch", "data/a", data={"m": 0.0000025})
@@ -88,12 +88,15 @@ def _data(path):
 
 
 async def test_upgraded_secrets_are_read_as_version_1(upgraded):
-    only = {"created_time": rfc3339(START + 10), "deletion_time": "", "destroyed": False}
+    only_version = {"created_time": rfc3339(START + 10), "deletion_time": "", "destroyed": False}
     for version in (0, 1):
-        answer = await upgraded("read", "data/d/x", version=version)
-        assert answer.data == {"data": _data("d/x"), "metadata": only | {"custom_metadata": None, "version": 1}}
+        response = await upgraded("read", "data/d/x", version=version)
+        assert response.data == {
+            "data": _data("d/x"),
+            "metadata": only_version | {"custom_metadata": None, "version": 1},
+        }
     metadata = (await upgraded("read", "metadata/d/x")).data
-    assert (metadata["current_version"], metadata["versions"]) == (1, {"1": only | UNKNOWN})
+    assert (metadata["current_version"], metadata["versions"]) == (1, {"1": only_version | UNKNOWN})
     assert (await upgraded("read", "subkeys/a")).data["subkeys"] == {"at": None, "n": None, "ttl": None}
     assert await upgraded.exists("data/a")
     with pytest.raises(NotFound):
@@ -133,9 +136,9 @@ async def test_upgraded_and_new_secrets_are_listed_together(upgraded):
 async def test_the_first_change_moves_an_upgraded_secret(upgraded, op, path, body, readable):
     await upgraded(op, path, body)
     assert [key for key in await upgraded.keys() if key.startswith("v1/")] == ["v1/d/x", "v1/d/y"]
-    answer = await upgraded("read", "data/a", version=1)
-    assert answer.data["data"] == (_data("a") if readable else None)
-    assert answer.data["metadata"]["created_time"] == rfc3339(START + 10)
+    response = await upgraded("read", "data/a", version=1)
+    assert response.data["data"] == (_data("a") if readable else None)
+    assert response.data["metadata"]["created_time"] == rfc3339(START + 10)
 
 
 async def test_the_first_write_to_an_upgraded_secret_is_version_2(upgraded):
@@ -179,7 +182,7 @@ async def test_data_moved_while_it_is_read_is_found(upgraded):
 
 
 class _MovedMeanwhile:
-    """A view in which the secret ``a`` moves to version 2 right after the first look at it."""
+    """A storage view in which the secret ``a`` is upgraded to version 2 right after the first read."""
 
     def __init__(self, mount):
         self._mount, self.moved = mount, False

@@ -9,7 +9,7 @@ START = 1_750_000_000
 
 @pytest.fixture
 async def secret(kv2):
-    """``a`` with versions 1 to 3."""
+    """A mount with versions 1 to 3 of the secret ``a``."""
     for number in (1, 2, 3):
         await kv2("update", "data/a", data={"n": number})
     return kv2
@@ -37,8 +37,8 @@ async def test_deleting_and_undeleting_versions(secret, versions):
 async def test_destroying_versions(secret, versions):
     assert (await secret("update", "destroy/a", versions=versions)).status == 204
     assert await _versions(secret) == {1: ("", True), 2: ("", False), 3: ("", True)}
-    answer = await secret("read", "data/a")
-    assert (answer.status, answer.data["data"]) == (404, None)
+    response = await secret("read", "data/a")
+    assert (response.status, response.data["data"]) == (404, None)
     assert [key for key in await secret.keys() if key.startswith("versions")] == ["versions/a/2"]
 
 

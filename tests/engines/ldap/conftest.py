@@ -1,4 +1,4 @@
-"""A server in this process with the ldap engine at ``ldap/``, and a part of a real directory for each test."""
+"""Fixtures for an in-process server with the engine at ``ldap/``, and for a subtree of a real directory per test."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _numbers = itertools.count(time.time_ns())
 
 
 class Accounts:
-    """What tests do with both. ``place``: the part of the directory that belongs to this test."""
+    """Test harness for the mounted engine and the directory. ``place`` is the DN of this test's subtree."""
 
     def __init__(self, server: Server, directory: Directory) -> None:
         self.server, self.directory = server, directory
@@ -29,18 +29,18 @@ class Accounts:
         )
         self.deletion = f"dn: uid={{{{.Username}}}},{self.place}\nchangetype: delete\n"
 
-    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **more: Any) -> Any:
-        return (await self.call(op, path, data, **more)).data
+    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Any:
+        return (await self.call(op, path, data, **fields)).data
 
-    async def call(self, op: str, path: str, data: dict[str, Any] | None = None, /, **more: Any) -> Response:
-        return await self.server.call(op, f"ldap/{path}", {**(data or {}), **more})
+    async def call(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Response:
+        return await self.server.call(op, f"ldap/{path}", {**(data or {}), **fields})
 
-    async def configure(self, **more: Any) -> Response:
+    async def configure(self, **fields: Any) -> Response:
         settings = {"url": self.directory.url, "binddn": MANAGER, "bindpass": MANAGER_PASSWORD}
-        return await self.call("update", "config", {**settings, "userdn": self.place, "userattr": "uid", **more})
+        return await self.call("update", "config", {**settings, "userdn": self.place, "userattr": "uid", **fields})
 
     async def add(self, *names: str, password: str = "first", **attributes: str) -> None:
-        """Create accounts that exist before the engine knows them."""
+        """Create accounts directly in the directory, bypassing the engine."""
 
         def work() -> None:
             with self.directory.admin() as admin:
@@ -54,30 +54,30 @@ class Accounts:
         return f"uid={name},{self.place}"
 
     async def login(self, name: str, password: str) -> bool:
-        """Whether an application could log in."""
+        """Return whether the directory accepts a bind with this name or DN and password."""
 
         def work() -> bool:
             import ldap3
 
             server = ldap3.Server(self.directory.url, get_info=ldap3.NONE)
             connection = ldap3.Connection(server, name if "=" in name else self.dn(name), password)
-            done = connection.bind()
+            is_bound = connection.bind()
             connection.unbind()
-            return bool(done)
+            return bool(is_bound)
 
         return await asyncio.to_thread(work)
 
     async def works(self, role: str) -> bool:
-        """Whether an application could use what a static role shows. The password may change before it logs in."""
+        """Return whether a static role's credentials work. Retries if the password is rotated before the bind."""
         tried = None
-        while (shown := await self("read", f"static-cred/{role}"))["password"] != tried:
-            tried = shown["password"]
-            if await self.login(shown["username"], tried):
+        while (creds := await self("read", f"static-cred/{role}"))["password"] != tried:
+            tried = creds["password"]
+            if await self.login(creds["username"], tried):
                 return True
         return False
 
     async def attributes(self, name: str) -> dict[str, list[str]]:
-        """Those of an account."""
+        """Return the attributes of an account."""
 
         def work() -> dict[str, list[str]]:
             with self.directory.admin() as admin:
@@ -87,38 +87,39 @@ class Accounts:
         return await asyncio.to_thread(work)
 
     async def entries(self) -> list[str]:
-        """The names of all entries below ``place``."""
+        """Return the sorted uids of all entries in this test's subtree."""
 
         def work() -> list[str]:
             with self.directory.admin() as admin:
-                found = admin.extend.standard.paged_search(self.place, "(uid=*)", attributes=["uid"], paged_size=500)
-                return sorted(entry["attributes"]["uid"][0] for entry in found)
+                results = admin.extend.standard.paged_search(self.place, "(uid=*)", attributes=["uid"], paged_size=500)
+                return sorted(entry["attributes"]["uid"][0] for entry in results)
 
         return await asyncio.to_thread(work)
 
     async def settled(self) -> None:
-        """Return when nothing has to be recovered any more."""
+        """Wait until no intents are left to recover."""
         async with asyncio.timeout(120):
             while await self.server.tenant.intents.all():  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
 
     async def end(self, lease_id: str) -> None:
+        """Revoke a lease synchronously."""
         await self.server.call("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
 
 @contextlib.asynccontextmanager
 async def started(ldap: Directory, *mounts: str) -> AsyncIterator[Accounts]:
-    """A server with these mounts, and an empty part of the directory."""
+    """Start a server with ``mounts``, and create an empty subtree in the directory."""
     server = Server()
     server.clock.now = time.time()
-    found = Accounts(await server.start(mounts), ldap)
+    harness = Accounts(await server.start(mounts), ldap)
 
     def prepare() -> None:
         with ldap.admin() as admin:
-            assert admin.add(found.place, "organizationalUnit"), admin.result
+            assert admin.add(harness.place, "organizationalUnit"), admin.result
 
     await asyncio.to_thread(prepare)
-    yield found
+    yield harness
     with contextlib.suppress(Exception):
         await server.seal()
     await asyncio.to_thread(ldap.set_password, MANAGER, MANAGER_PASSWORD)
@@ -126,6 +127,6 @@ async def started(ldap: Directory, *mounts: str) -> AsyncIterator[Accounts]:
 
 @pytest.fixture
 async def accounts(ldap: Directory) -> AsyncIterator[Accounts]:
-    async with started(ldap, "ldap") as found:
-        await found.configure()
-        yield found
+    async with started(ldap, "ldap") as harness:
+        await harness.configure()
+        yield harness

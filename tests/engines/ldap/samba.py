@@ -1,4 +1,4 @@
-"""Active Directory as Samba imitates it: a domain controller that offers only LDAP, at a loopback address of its own.
+"""Samba as an Active Directory domain controller that serves only LDAP, on its own loopback address.
 
 Needs root and the Debian packages samba, samba-ad-provision, samba-dsdb-modules and samba-vfs-modules.
 """
@@ -45,7 +45,7 @@ tls cafile = {home}/ca.pem
 
 @dataclass(frozen=True, slots=True)
 class Domain:
-    """``ca``: the certificate that its own is signed by (PEM)."""
+    """A running domain controller. ``ca`` is the PEM certificate of the CA that signed its TLS certificate."""
 
     address: str
     ca: str
@@ -61,7 +61,10 @@ class Domain:
 
 @contextlib.contextmanager
 def domain(home: Path) -> Iterator[Domain]:
-    """Raises FileNotFoundError without Samba, or without root's rights."""
+    """Provision and run a domain controller in ``home``.
+
+    Raises FileNotFoundError if Samba is not installed or the process is not running as root.
+    """
     if os.geteuid():
         raise FileNotFoundError("needs root, to listen on Samba's ports")
     if not (samba := shutil.which("samba")):

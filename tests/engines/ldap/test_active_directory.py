@@ -1,7 +1,7 @@
-"""Accounts of Active Directory, which has rules of its own for passwords.
+"""Tests against Active Directory, which has its own password rules.
 
-``scripts/test -m long tests/engines/ldap`` runs this, because Samba takes long to install and to create a domain.
-``test_static_roles.py`` has the most important rules in short.
+Run them with ``scripts/test -m long tests/engines/ldap``, because installing Samba and creating a domain is slow.
+``test_static_roles.py`` has quick tests of the most important rules.
 """
 
 from __future__ import annotations
@@ -47,13 +47,13 @@ DELETION = f"dn: CN={{{{.Username}}}},{USERS}\nchangetype: delete"
 def samba(tmp_path_factory):
     with contextlib.ExitStack() as stack:
         try:
-            made = stack.enter_context(domain(tmp_path_factory.mktemp("samba")))
+            controller = stack.enter_context(domain(tmp_path_factory.mktemp("samba")))
         except FileNotFoundError as error:
             pytest.skip(str(error))
-        add(made, "manager", PASSWORD)
-        with administrator(made) as admin:
+        add(controller, "manager", PASSWORD)
+        with administrator(controller) as admin:
             assert admin.extend.microsoft.add_members_to_groups([MANAGER], [f"CN=Domain Admins,{USERS}"])
-        yield made
+        yield controller
 
 
 def administrator(samba):
@@ -88,28 +88,28 @@ class Accounts:
     def __init__(self, server, samba):
         self.server, self.samba = server, samba
 
-    async def __call__(self, op, path, data=None, /, **more):
-        return (await self.server.call(op, f"ldap/{path}", {**(data or {}), **more})).data
+    async def __call__(self, op, path, data=None, /, **fields):
+        return (await self.server.call(op, f"ldap/{path}", {**(data or {}), **fields})).data
 
-    async def configure(self, **more):
+    async def configure(self, **fields):
         settings = {"url": self.samba.tls_url, "certificate": self.samba.ca, "schema": "ad", "userdn": BASE}
         bind = {"binddn": "manager", "bindpass": PASSWORD, "upndomain": REALM}
-        return await self.server.call("update", "ldap/config", {**settings, **bind, **more})
+        return await self.server.call("update", "ldap/config", {**settings, **bind, **fields})
 
     async def login(self, name, password):
-        """Whether somebody could log in."""
+        """Return whether the directory accepts a bind with this name and password."""
         import ldap3
 
         def work():
             connection = ldap3.Connection(ldap3.Server(self.samba.tls_url, get_info=ldap3.NONE), name, password)
-            done = connection.bind()
+            is_bound = connection.bind()
             connection.unbind()
-            return done
+            return is_bound
 
         return await asyncio.to_thread(work)
 
     async def add(self, name):
-        """Create a user who exists before the engine knows it."""
+        """Create a user directly in the directory, bypassing the engine."""
         await asyncio.to_thread(add, self.samba, name, "F1rst-password", userPrincipalName=f"{name}@{REALM}")
 
 
@@ -118,9 +118,9 @@ async def accounts(samba):
     server = Server()
     server.clock.now = time.time()
     await asyncio.to_thread(restore_manager, samba)
-    made = Accounts(await server.start(("ldap",)), samba)
-    await made.configure()
-    yield made
+    harness = Accounts(await server.start(("ldap",)), samba)
+    await harness.configure()
+    yield harness
     await server.seal()
 
 
@@ -137,22 +137,22 @@ async def test_a_static_role(accounts):
 
 async def test_an_account_for_an_hour(accounts):
     await accounts("update", "role/web", creation_ldif=CREATION, deletion_ldif=DELETION)
-    answer = await accounts.server.call("read", "ldap/creds/web")
-    name = f"{answer.data['username']}@{REALM}"
-    assert await accounts.login(name, answer.data["password"])
-    await accounts.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-    assert not await accounts.login(name, answer.data["password"])
+    response = await accounts.server.call("read", "ldap/creds/web")
+    name = f"{response.data['username']}@{REALM}"
+    assert await accounts.login(name, response.data["password"])
+    await accounts.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert not await accounts.login(name, response.data["password"])
 
 
 async def test_a_library(accounts):
     await accounts.add("svc")
     await accounts("update", "library/ops", service_account_names=f"svc@{REALM}")
-    lent = await accounts("update", "library/ops/check-out")
-    assert await accounts.login(lent["service_account_name"], lent["password"])
-    for _ in range(2):  # the last password still works for an hour, as in Windows
+    checked_out = await accounts("update", "library/ops/check-out")
+    assert await accounts.login(checked_out["service_account_name"], checked_out["password"])
+    for _ in range(2):  # the previous password still works for an hour, as in Windows
         await accounts("update", "library/ops/check-in")
-        assert (await accounts("update", "library/ops/check-out"))["password"] != lent["password"]
-    assert not await accounts.login(lent["service_account_name"], lent["password"])
+        assert (await accounts("update", "library/ops/check-out"))["password"] != checked_out["password"]
+    assert not await accounts.login(checked_out["service_account_name"], checked_out["password"])
 
 
 async def test_the_account_that_manages_the_others(accounts):
@@ -174,14 +174,14 @@ async def test_accounts_that_change_their_own_passwords(accounts):
         await call("update", "own/static-role/own", role)
     await asyncio.to_thread(allow_changes_at_any_time, accounts.samba)
     await call("update", "own/rotate-role/own")
-    shown = (await call("read", "own/static-cred/own")).data
-    assert shown["password"] != "F1rst-password"
-    assert await accounts.login(f"own@{REALM}", shown["password"])
+    creds = (await call("read", "own/static-cred/own")).data
+    assert creds["password"] != "F1rst-password"
+    assert await accounts.login(f"own@{REALM}", creds["password"])
 
 
 async def test_passwords_need_tls(accounts):
-    answer = await accounts.configure(url=accounts.samba.url)
-    assert "only over TLS" in answer.warnings[0]
+    response = await accounts.configure(url=accounts.samba.url)
+    assert "only over TLS" in response.warnings[0]
     with pytest.raises(InvalidRequest, match="only over TLS"):
         await accounts("update", "rotate-root")
     with pytest.raises(CaveauError, match="only over TLS"):

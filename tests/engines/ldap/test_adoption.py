@@ -1,4 +1,4 @@
-"""Accounts of a real directory go on when what Vault or OpenBao has stored is taken over."""
+"""Tests that accounts of a real directory keep working after a migration from Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SECOND = 10**9
 
 
 class Old:
-    """A server without mounts, and a directory with the accounts ``app``, ``one`` and ``two``."""
+    """The Vault storage entries of an ldap mount that manages the accounts ``app``, ``one`` and ``two``."""
 
     def __init__(self, accounts):
         self.accounts = accounts
@@ -66,9 +66,9 @@ async def old(ldap):
 
 async def test_passwords_stay_until_they_are_due(old):
     accounts = await old.adopt()
-    shown = await accounts("read", "static-cred/team/app")
-    assert (shown["password"], shown["last_password"], shown["rotation_period"]) == ("first", "x", 24 * HOUR)
-    assert HOUR - 60 <= shown["ttl"] <= HOUR
+    creds = await accounts("read", "static-cred/team/app")
+    assert (creds["password"], creds["last_password"], creds["rotation_period"]) == ("first", "x", 24 * HOUR)
+    assert HOUR - 60 <= creds["ttl"] <= HOUR
     accounts.server.clock.advance(HOUR + 1)
     await accounts.server.reap()
     assert await accounts.works("team/app")
@@ -90,11 +90,11 @@ async def test_a_change_that_was_interrupted(old):
 
 
 async def test_accounts_that_clients_have(old):
-    """The old server's leases end here."""
+    """Leases that the old server issued are revoked by the new one."""
     accounts = await old.adopt()
     engine = accounts.server.tenant.router.get("ldap/").engine
     status = await accounts("read", "library/ops/status")
-    assert {name: each["available"] for name, each in status.items()} == {"one": False, "two": True}
+    assert {name: state["available"] for name, state in status.items()} == {"one": False, "two": True}
     assert engine.adopted_lease("checkout-creds", {"service_account_name": "one", "set_name": "ops"}) == (
         "check-out", {"service_account_name": "one", "set_name": "ops", "check_out": "adopted"},
     )  # fmt: skip
@@ -102,10 +102,10 @@ async def test_accounts_that_clients_have(old):
         await accounts("update", "library/ops/check-in", service_account_names="one")
     await accounts("update", "library/manage/ops/check-in")
     assert (await accounts("update", "library/ops/check-out"))["password"] != "first"
-    made = (await accounts("read", "creds/web"))["username"]
+    username = (await accounts("read", "creds/web"))["username"]
     kind, internal = engine.adopted_lease("creds", {
         "name": "web", "deletion_ldif": accounts.deletion,
-        "template_data": {"Username": made, "RoleName": "web", "IssueTimeSeconds": 1797980833},
+        "template_data": {"Username": username, "RoleName": "web", "IssueTimeSeconds": 1797980833},
     })  # fmt: skip
     await engine.revoke(Request("revoke", "", None), Lease(kind, internal=internal))
-    assert made not in await accounts.entries()
+    assert username not in await accounts.entries()

@@ -1,4 +1,4 @@
-"""The connection to the directory, and the password of the account that manages the others."""
+"""Tests for the connection to the directory, and for rotating the bind password."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from caveau.tests.peers import NOWHERE
 
 
 async def test_what_is_shown(accounts):
-    shown = await accounts("read", "config")
-    assert (shown["binddn"], shown["userattr"], shown["schema"]) == (MANAGER, "uid", "openldap")
-    assert MANAGER_PASSWORD not in json.dumps(shown)
+    config = await accounts("read", "config")
+    assert (config["binddn"], config["userattr"], config["schema"]) == (MANAGER, "uid", "openldap")
+    assert MANAGER_PASSWORD not in json.dumps(config)
     await accounts("delete", "config")
     with pytest.raises(NotFound):
         await accounts("read", "config")
@@ -121,7 +121,7 @@ async def test_encrypted_connections(accounts):
 
 
 async def test_the_older_name_of_the_engine(accounts):
-    """Vault has it as ``openldap`` too. Its older engine ``ad`` has been removed there."""
+    """Vault also accepts the type ``openldap``, but has removed its older ``ad`` engine."""
     await accounts.server.call("update", "sys/mounts/openldap", {"type": "openldap"})
     await accounts.server.call("update", "openldap/config", {"binddn": "cn=x", "bindpass": "x"})
     with pytest.raises(InvalidRequest, match="plugin not found"):

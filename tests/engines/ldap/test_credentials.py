@@ -1,4 +1,4 @@
-"""Accounts of a real directory that live as long as their leases."""
+"""Tests for dynamic accounts, against a real directory."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ from caveau.tests.auth.directory import PEOPLE
 
 @pytest.fixture
 async def issue(accounts):
-    """Creates an account with the role ``web``, and returns the response."""
+    """Return a function that reads credentials of the role ``team/web`` and returns the response."""
     role = {"creation_ldif": accounts.creation, "deletion_ldif": accounts.deletion}
     await accounts("update", "role/team/web", role, default_ttl="1h", max_ttl="3h")
 
-    async def read(**more):
-        return await accounts.call("read", "creds/team/web", **more)
+    async def read(**fields):
+        return await accounts.call("read", "creds/team/web", **fields)
 
     return read
 
 
 async def test_an_account_ends_with_its_lease(accounts, issue):
-    answer = await issue()
-    account = answer.data
+    response = await issue()
+    account = response.data
     assert account["username"].startswith("v_root_team_web_")
     assert account["distinguished_names"] == [accounts.dn(account["username"])]
     assert await accounts.login(account["username"], account["password"])
-    await accounts.server.call("update", "sys/leases/renew", {"lease_id": answer.lease_id})
+    await accounts.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id})
     accounts.server.clock.advance(3601)
     await accounts.server.reap()
     assert await accounts.entries() == []
@@ -39,8 +39,8 @@ async def test_an_account_ends_with_its_lease(accounts, issue):
 async def test_ldif_can_be_encoded_and_changed_in_part(accounts, issue):
     encoded = base64.b64encode(accounts.creation.encode()).decode()
     await accounts("update", "role/team/web", creation_ldif=encoded, default_ttl="2h")
-    shown = await accounts("read", "role/team/web")
-    assert shown == {
+    role = await accounts("read", "role/team/web")
+    assert role == {
         "creation_ldif": accounts.creation, "deletion_ldif": accounts.deletion, "rollback_ldif": "",
         "username_template": "", "default_ttl": 7200, "max_ttl": 10800,
     }  # fmt: skip
@@ -54,15 +54,15 @@ async def test_a_group_of_the_account(accounts, issue):
     change = "\ndn: " + group + "\nchangetype: modify\n{way}: member\nmember: uid={{{{.Username}}}}," + accounts.place
     creation = f"dn: {group}\nobjectClass: groupOfNames\ncn: devs\nmember: {accounts.dn('first')}\n"
     await accounts("update", "role/group", creation_ldif=creation, deletion_ldif=f"dn: {group}\nchangetype: delete")
-    made = await accounts.call("read", "creds/group")
+    group_creds = await accounts.call("read", "creds/group")
     await accounts(
         "update", "role/team/web", creation_ldif=accounts.creation + change.format(way="add"),
         deletion_ldif=change.format(way="delete").lstrip() + "\n\n" + accounts.deletion,
     )  # fmt: skip
-    answer = await issue()
-    assert answer.data["distinguished_names"] == [accounts.dn(answer.data["username"]), group]
-    await accounts.end(made.lease_id)  # somebody else has deleted the group
-    await accounts.end(answer.lease_id)
+    response = await issue()
+    assert response.data["distinguished_names"] == [accounts.dn(response.data["username"]), group]
+    await accounts.end(group_creds.lease_id)  # simulates someone else deleting the group
+    await accounts.end(response.lease_id)
     assert await accounts.entries() == ["first"]
 
 
@@ -86,12 +86,12 @@ async def test_an_account_that_exists_already_is_left_alone(accounts, issue):
 
 
 async def test_two_requests_for_the_same_name(accounts, issue):
-    """The one that fails leaves the account of the other."""
+    """The request that fails must not remove the account that the other one created."""
     await accounts("update", "role/team/web", username_template="app")
-    answers = await asyncio.gather(issue(), issue(), return_exceptions=True)
-    (made,) = (each for each in answers if not isinstance(each, Exception))
+    responses = await asyncio.gather(issue(), issue(), return_exceptions=True)
+    (created,) = (response for response in responses if not isinstance(response, Exception))
     await accounts.settled()
-    assert await accounts.login("app", made.data["password"])
+    assert await accounts.login("app", created.data["password"])
 
 
 async def test_a_directory_that_creates_the_account_without_an_answer(accounts, issue, monkeypatch):
@@ -110,8 +110,8 @@ async def test_a_directory_that_creates_the_account_without_an_answer(accounts, 
 
 async def test_a_corrected_role_removes_accounts(accounts, issue):
     wrong = f"dn: {accounts.place}\nchangetype: delete"  # it has children
-    answer = await accounts.call("update", "role/team/web", deletion_ldif=wrong)
-    assert "it would remain" in answer.warnings[0]
+    response = await accounts.call("update", "role/team/web", deletion_ldif=wrong)
+    assert "it would remain" in response.warnings[0]
     lease = (await issue()).lease_id
     with pytest.raises(CaveauError):
         await accounts.end(lease)
@@ -127,9 +127,9 @@ async def test_the_name_of_a_client_does_not_choose_the_place(accounts, issue):
     await call("update", "auth/ldap/config", {"url": accounts.directory.url, "userdn": PEOPLE, "userattr": "uid"})
     await call("update", 'auth/ldap/users/o, "zoë" (*)', {"policies": "creds"})
     login = await call("update", 'auth/ldap/login/o, "zoë" (*)', {"password": "zoës"}, token="")
-    answer = await call("read", "ldap/creds/team/web", token=login.auth["client_token"])
-    assert "," not in answer.data["username"]
-    assert await accounts.entries() == [answer.data["username"]]
+    response = await call("read", "ldap/creds/team/web", token=login.auth["client_token"])
+    assert "," not in response.data["username"]
+    assert await accounts.entries() == [response.data["username"]]
 
 
 async def test_roles_that_make_no_sense_are_refused(accounts):

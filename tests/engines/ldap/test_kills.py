@@ -1,4 +1,4 @@
-"""Caveau is killed while it works in the directory. Afterwards, nothing is left there that nobody knows."""
+"""Kills Caveau while it changes the directory. After a restart, no orphaned accounts or lost passwords may remain."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ CREATION = (
 )
 DELETION = f"dn: uid={{{{.Username}}}},{PLACE}\nchangetype: delete"
 COUNT = int(os.environ.get("CAVEAU_CREDENTIALS", "60"))
-"""How many accounts are requested."""
+"""The number of accounts to request."""
 DELAYS = (0.003, 0.01) if "CAVEAU_CREDENTIALS" not in os.environ else [number / 1000 for number in range(30)]
-"""After how many seconds the server is killed while it changes passwords."""
+"""The delays, in seconds, after which the server is killed while it rotates passwords."""
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def caveau(tmp_path, ldap):
     yield Caveau(tmp_path)
     with ldap.admin() as admin:
         admin.search(PLACE, "(uid=*)", attributes=["uid"])
-        for name in [each["dn"] for each in admin.response]:
+        for name in [entry["dn"] for entry in admin.response]:
             admin.delete(name)
         admin.delete(PLACE)
     ldap.set_password(MANAGER, MANAGER_PASSWORD)
@@ -46,8 +46,8 @@ def configure(caveau, ldap):
 
 def entries(ldap):
     with ldap.admin() as admin:
-        found = admin.extend.standard.paged_search(PLACE, "(uid=*)", attributes=["uid"], paged_size=500)
-        return sorted(entry["attributes"]["uid"][0] for entry in found)
+        results = admin.extend.standard.paged_search(PLACE, "(uid=*)", attributes=["uid"], paged_size=500)
+        return sorted(entry["attributes"]["uid"][0] for entry in results)
 
 
 @pytest.mark.slow
@@ -56,27 +56,28 @@ def test_no_account_is_left_when_many_are_requested(caveau, ldap):
         configure(caveau, ldap)
         caveau("PUT", "ldap/role/web", creation_ldif=CREATION, deletion_ldif=DELETION)
         begin = time.monotonic()
-        answered = killed_amid(caveau, "ldap/creds/web", COUNT)
+        responses = killed_amid(caveau, "ldap/creds/web", COUNT)
         print(
-            f"{len(answered)} of {COUNT} answered in {time.monotonic() - begin:.1f} s; {len(entries(ldap)) - 2} entries"
+            f"{len(responses)} of {COUNT} answered in {time.monotonic() - begin:.1f} s; {len(entries(ldap)) - 2} "
+            "entries"
         )
     with caveau.run():
         begin = time.monotonic()
-        lost = give_back(caveau, "ldap/creds/web", answered)
+        lost = give_back(caveau, "ldap/creds/web", responses)
         print(f"{lost} more had a lease; all are gone after {time.monotonic() - begin:.1f} s")
     assert entries(ldap) == ["app", "ops"]
 
 
 @pytest.mark.slow
 def test_no_password_is_lost(caveau, ldap):
-    """Neither that of a static role or a service account, nor bindpass."""
+    """This covers the passwords of static roles and library accounts, and ``bindpass``."""
 
     def change(path):
         with contextlib.suppress(OSError):  # the server is dead
             caveau("PUT", path)
 
     def check():
-        """Whether the accounts can be used, and their passwords can be changed, which needs bindpass."""
+        """Check that the accounts work, and that their passwords can be rotated, which needs ``bindpass``."""
         assert can_log_in(ldap, "app", caveau("GET", "ldap/static-cred/app")["data"]["password"])
         caveau("PUT", "ldap/rotate-role/app")
         caveau("PUT", "ldap/library/manage/ops/check-in")
@@ -101,6 +102,6 @@ def can_log_in(ldap, name, password):
     import ldap3
 
     connection = ldap3.Connection(ldap3.Server(ldap.url, get_info=ldap3.NONE), f"uid={name},{PLACE}", password)
-    done = connection.bind()
+    is_bound = connection.bind()
     connection.unbind()
-    return done
+    return is_bound

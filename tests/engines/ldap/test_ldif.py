@@ -1,4 +1,4 @@
-"""LDIF with templates, as people write it for Vault."""
+"""Tests for LDIF templates as they are written for Vault."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ member: CN={{.Username}},OU=Apps,DC=corp,DC=example
 
 
 def filled(text, **fields):
-    return [(each.kind, each.dn, each.parts) for each in (change.fill(fields, 0.0) for change in parse(text))]
+    return [
+        (rendered.kind, rendered.dn, rendered.parts)
+        for rendered in (change.fill(fields, 0.0) for change in parse(text))
+    ]
 
 
 def test_an_account_of_active_directory():

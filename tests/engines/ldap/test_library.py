@@ -1,4 +1,4 @@
-"""Service accounts of a real directory that clients borrow."""
+"""Tests for checking service accounts of a real directory out and in."""
 
 from __future__ import annotations
 
@@ -21,31 +21,33 @@ async def library(accounts):
 
 
 async def status(library):
-    return {name: each["available"] for name, each in (await library("read", "library/team/ops/status")).items()}
+    return {name: state["available"] for name, state in (await library("read", "library/team/ops/status")).items()}
 
 
 async def test_each_client_gets_another_account(library):
     assert await library("list", "library") == {"keys": ["team/"]}
-    lent = await asyncio.gather(*(library("update", "library/team/ops/check-out") for _ in range(2)))
-    assert {each["service_account_name"] for each in lent} == {"one", "two"}
-    for each in lent:
-        assert await library.login(each["service_account_name"], each["password"])
+    checked_out = await asyncio.gather(*(library("update", "library/team/ops/check-out") for _ in range(2)))
+    assert {creds["service_account_name"] for creds in checked_out} == {"one", "two"}
+    for creds in checked_out:
+        assert await library.login(creds["service_account_name"], creds["password"])
     with pytest.raises(InvalidRequest, match="No service accounts available"):
         await library("update", "library/team/ops/check-out")
     await library("update", "library/team/ops/check-in", service_account_names="one")
     assert await status(library) == {"one": True, "two": False}
     again = await library("update", "library/team/ops/check-out")
-    assert again["password"] not in [each["password"] for each in lent]
-    assert not await library.login("one", next(e["password"] for e in lent if e["service_account_name"] == "one"))
+    assert again["password"] not in [creds["password"] for creds in checked_out]
+    assert not await library.login(
+        "one", next(e["password"] for e in checked_out if e["service_account_name"] == "one")
+    )
 
 
 async def test_an_account_comes_back_with_its_lease(library):
-    answer = await library.call("update", "library/team/ops/check-out", ttl=60)
-    assert answer.lease_duration <= 60 or answer.lease is None
+    response = await library.call("update", "library/team/ops/check-out", ttl=60)
+    assert response.lease_duration <= 60 or response.lease is None
     library.server.clock.advance(61)
     await library.server.reap()
     assert await status(library) == {"one": True, "two": True}
-    assert not await library.login("one", answer.data["password"])
+    assert not await library.login("one", response.data["password"])
 
 
 async def test_an_old_lease_takes_an_account_from_nobody(library):
@@ -62,8 +64,8 @@ async def test_an_old_lease_takes_an_account_from_nobody(library):
 async def test_only_the_borrower_checks_in(library):
     ann, bob = await library.server.token(["lend"]), await library.server.token(["lend"])
     call = library.server.call
-    lent = await call("update", "ldap/library/team/ops/check-out", token=ann)
-    name = {"service_account_names": lent.data["service_account_name"]}
+    checked_out = await call("update", "ldap/library/team/ops/check-out", token=ann)
+    name = {"service_account_names": checked_out.data["service_account_name"]}
     with pytest.raises(InvalidRequest, match="wasn't checked out by the caller"):
         await call("update", "ldap/library/team/ops/check-in", name, token=bob)
     assert (await call("update", "ldap/library/team/ops/check-in", token=bob)).data == {"check_ins": []}
@@ -141,9 +143,9 @@ async def test_a_directory_that_refuses_new_passwords(library, monkeypatch):
     with pytest.raises(NotFound):
         await library("read", "library/new")
     refused = {"four"}
-    answer = await library.call("update", "library/new", service_account_names=["three", "four"])
-    assert "four is not available" in answer.warnings[0]
+    response = await library.call("update", "library/new", service_account_names=["three", "four"])
+    assert "four is not available" in response.warnings[0]
     refused = set()
     library.server.clock.advance(61)
     await library.server.reap()
-    assert all(each["available"] for each in (await library("read", "library/new/status")).values())
+    assert all(state["available"] for state in (await library("read", "library/new/status")).values())

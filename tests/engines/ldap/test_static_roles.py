@@ -1,4 +1,4 @@
-"""Accounts of a real directory whose passwords the engine changes."""
+"""Tests for static roles, which rotate the passwords of accounts in a real directory."""
 
 from __future__ import annotations
 
@@ -65,13 +65,13 @@ async def test_an_account_belongs_to_one_role(accounts):
 async def test_the_first_password_can_stay(accounts):
     await accounts.add("app", "other")
     await accounts.configure(skip_static_role_import_rotation=True)
-    answer = await accounts.call("update", "static-role/app", username="app", rotation_period="1h")
-    assert "the password is unknown" in answer.warnings[0]
+    response = await accounts.call("update", "static-role/app", username="app", rotation_period="1h")
+    assert "the password is unknown" in response.warnings[0]
     with pytest.raises(InvalidRequest, match="the password is unknown"):
         await accounts("read", "static-cred/app")
     assert await accounts.login("app", "first")
-    answer = await accounts.call("update", "static-role/app", password="wrong")
-    assert "does not accept" in answer.warnings[0]
+    response = await accounts.call("update", "static-role/app", password="wrong")
+    assert "does not accept" in response.warnings[0]
     await accounts("update", "static-role/app", password="first")
     assert await accounts.works("app")
     await accounts("update", "static-role/other", username="other", rotation_period="1h", skip_import_rotation=False)
@@ -85,8 +85,8 @@ async def test_the_first_password_can_stay(accounts):
 async def test_a_schedule_instead_of_a_period(accounts):
     await accounts.add("app")
     await accounts("update", "static-role/app", username="app", rotation_schedule="0 3 * * *", rotation_window="1h")
-    shown = await accounts("read", "static-role/app")
-    assert (shown["rotation_schedule"], shown["rotation_window"]) == ("0 3 * * *", 3600)
+    role = await accounts("read", "static-role/app")
+    assert (role["rotation_schedule"], role["rotation_window"]) == ("0 3 * * *", 3600)
     ttl = (await accounts("read", "static-cred/app"))["ttl"]
     assert 0 < ttl <= 86400
     before = await accounts("read", "static-cred/app")
@@ -131,7 +131,7 @@ async def test_what_is_refused(accounts):
 
 
 async def test_the_own_account_is_no_role(accounts):
-    """Otherwise, the engine would not know its own password any more. ``binddn`` may be written in several ways."""
+    """Otherwise, the engine would lose its own password. ``binddn`` can be spelled in several ways."""
     await accounts.add("app")
     await accounts.configure(binddn=accounts.dn("app").replace(",", ", "), bindpass="first")
     for settings in ({"username": "app"}, {"username": "x", "dn": accounts.dn("APP")}):
@@ -143,7 +143,7 @@ async def test_the_own_account_is_no_role(accounts):
 
 @pytest.mark.parametrize("changed", [True, False])
 async def test_a_change_without_an_answer(accounts, monkeypatch, changed):
-    """Whether the directory has made it or not, the role shows a password that works."""
+    """The role returns a working password whether or not the directory has applied the change."""
     await accounts.add("app")
     await accounts("update", "static-role/app", username="app", rotation_period="1h")
     real = Directory.set_password
@@ -178,7 +178,7 @@ async def test_readers_never_get_an_old_password(accounts, monkeypatch):
 
 @pytest.mark.parametrize(("code", "changed"), [(2, True), (19, False)])
 async def test_a_directory_without_the_operation_for_passwords(accounts, monkeypatch, code, changed):
-    """It gets the password as an attribute; but not if it has the operation, and only refuses the password."""
+    """The engine falls back to writing the attribute, unless the operation exists and only rejects the password."""
 
     def refuse(self, *_):
         self._connection.result = {"result": code, "description": "refused", "message": ""}
@@ -199,13 +199,13 @@ def controller(ldap):
 
 
 async def test_active_directory_gets_passwords_in_its_own_form(accounts, controller):
-    """In quotes, as UTF-16, and only over TLS."""
+    """Active Directory takes passwords in quotes, as UTF-16, and only over TLS."""
     await accounts.add("app")
     await accounts.configure(schema="ad", url=controller, certificate=accounts.directory.ca)
     await accounts("update", "static-role/app", username="app", rotation_period="1h")
     assert await accounts.works("app")
-    answer = await accounts.configure(url=accounts.directory.url)
-    assert "only over TLS" in answer.warnings[0]
+    response = await accounts.configure(url=accounts.directory.url)
+    assert "only over TLS" in response.warnings[0]
     with pytest.raises(InvalidRequest, match="only over TLS"):
         await accounts("update", "rotate-role/app")
 
@@ -225,21 +225,21 @@ async def test_racf_gets_passwords_or_phrases(accounts):
 
 
 async def test_self_managed_accounts(accounts):
-    """No account may change others: each changes its own password."""
+    """No account may change other accounts, so each changes its own password."""
     await accounts.add("app")
     await accounts.server.call("update", "sys/mounts/own", {"type": "ldap"})
-    own = accounts.server.call
-    await own("update", "own/config", {"url": accounts.directory.url, "self_managed": True})
+    call = accounts.server.call
+    await call("update", "own/config", {"url": accounts.directory.url, "self_managed": True})
     role = {"username": "app", "dn": accounts.dn("app"), "rotation_period": "1h"}
     with pytest.raises(InvalidRequest, match="current password"):
-        await own("update", "own/static-role/app", role)
+        await call("update", "own/static-role/app", role)
     with pytest.raises(InvalidRequest, match="does not accept"):
-        await own("update", "own/static-role/app", {**role, "password": "wrong"})
-    await own("update", "own/static-role/app", {**role, "password": "first"})
+        await call("update", "own/static-role/app", {**role, "password": "wrong"})
+    await call("update", "own/static-role/app", {**role, "password": "first"})
     for _ in range(2):
-        password = (await own("read", "own/static-cred/app")).data["password"]
+        password = (await call("read", "own/static-cred/app")).data["password"]
         assert password != "first"
         assert await accounts.login("app", password)
-        await own("update", "own/rotate-role/app")
+        await call("update", "own/rotate-role/app")
     with pytest.raises(InvalidRequest, match="self-managed"):
-        await own("update", "own/library/x", {"service_account_names": "app"})
+        await call("update", "own/library/x", {"service_account_names": "app"})

@@ -1,4 +1,4 @@
-"""A mounted pki engine, and what tests ask it for again and again."""
+"""Fixtures for a mounted pki engine, and helpers for common requests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ YEAR = 365 * 86400
 
 
 class System:
-    """What a server offers an engine, on a store without one."""
+    """A fake of the services that the server provides to an engine."""
 
     def __init__(self, store):
         self.store = store
@@ -34,7 +34,7 @@ class System:
 
 
 class Mounted:
-    """Requests as calls; ``data`` and ``fail`` for what they answer alone."""
+    """A mount with shortcuts: ``post`` and ``get`` return only the response data, and ``raw`` only the body."""
 
     def __init__(self, mount):
         self.mount = mount
@@ -43,8 +43,8 @@ class Mounted:
     def __getattr__(self, name):
         return getattr(self.mount, name)
 
-    async def __call__(self, *args, **more):
-        return await self.mount(*args, **more)
+    async def __call__(self, *args, **fields):
+        return await self.mount(*args, **fields)
 
     async def post(self, path, /, **body):
         return (await self("update", path, body)).data
@@ -55,13 +55,13 @@ class Mounted:
     async def raw(self, path):
         return (await self("read", path)).body
 
-    async def root(self, **more):
-        """Make a root, which is the default issuer if it is the first; what is answered."""
-        body = {"common_name": "Example Root", "key_type": "ec", "ttl": "87600h", **more}
+    async def root(self, **fields):
+        """Generate a root CA and return the response data. The first one becomes the default issuer."""
+        body = {"common_name": "Example Root", "key_type": "ec", "ttl": "87600h", **fields}
         return await self.post(f"root/generate/{body.pop('exported', 'internal')}", **body)
 
-    async def issue(self, role="any", **more):
-        return await self.post(f"issue/{role}", **{"common_name": "a.example.com", "ttl": "1h", **more})
+    async def issue(self, role="any", **fields):
+        return await self.post(f"issue/{role}", **{"common_name": "a.example.com", "ttl": "1h", **fields})
 
 
 def certificate(data) -> x509.Certificate:
@@ -70,14 +70,14 @@ def certificate(data) -> x509.Certificate:
 
 @pytest.fixture
 async def pki(mount):
-    made = Mounted(mount(Pki))
-    yield made
-    await made.engine.cleanup()
+    harness = Mounted(mount(Pki))
+    yield harness
+    await harness.engine.cleanup()
 
 
 @pytest.fixture
 async def ca(pki):
-    """With a root, and the role ``any`` that allows every name."""
+    """A mount with a root CA, and the role ``any``, which allows every name."""
     await pki.root()
     await pki.post("roles/any", allow_any_name=True, key_type="ec")
     return pki

@@ -1,4 +1,4 @@
-"""An authority with certificates, as Vault and OpenBao store them."""
+"""A CA and its certificates in the storage format of Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NEVER = "0001-01-01T00:00:00Z"
 
 
 class OldAuthority:
-    """``server`` makes its certificates, at another mount than the one that is taken over."""
+    """A CA whose certificates ``server`` generates, at a different mount from the one being migrated."""
 
     def __init__(self, server) -> None:
         self.server = server
@@ -26,11 +26,13 @@ class OldAuthority:
         return self
 
     async def issue(self, name: str = "a.example.com") -> x509.Certificate:
-        made = await self.server.call("update", "source/issue/any", {"common_name": name, "ttl": "24h"})
-        return x509.load_pem_x509_certificate(made.data["certificate"].encode())
+        response = await self.server.call("update", "source/issue/any", {"common_name": name, "ttl": "24h"})
+        return x509.load_pem_x509_certificate(response.data["certificate"].encode())
 
     def entries(self, **issuer: Any) -> dict[str, Any]:
-        """The authority, the default of its mount. ``issuer`` changes fields of its issuer."""
+        """Return the storage entries of the CA as the default issuer. ``issuer`` overrides fields of the issuer
+        entry.
+        """
         return {
             f"config/key/{KEY}": {
                 "id": KEY, "name": "first", "private_key_type": "ec", "private_key": self.root["private_key"],

@@ -1,4 +1,4 @@
-"""Encodes DER by hand, to make the malformed certificates and CSRs that no builder produces."""
+"""Encodes DER by hand, to create malformed certificates and CSRs that no builder produces."""
 
 from __future__ import annotations
 

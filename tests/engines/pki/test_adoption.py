@@ -1,4 +1,4 @@
-"""Authorities of Vault and OpenBao go on issuing and revoking."""
+"""Tests that CAs keep issuing and revoking after a migration from Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ async def crl(server):
 async def test_the_authority_issues_for_its_roles(server, old):
     report = await adopt_mount(server, "pki", {**old.entries(), "role/web": ROLE})
     assert not report.left
-    shown = (await server.call("read", f"pki/issuer/{ISSUER}")).data
-    assert (shown["issuer_name"], shown["leaf_not_after_behavior"]) == ("own", "truncate")
-    assert shown["usage"] == "crl-signing,issuing-certificates,ocsp-signing,read-only"
+    issuer = (await server.call("read", f"pki/issuer/{ISSUER}")).data
+    assert (issuer["issuer_name"], issuer["leaf_not_after_behavior"]) == ("own", "truncate")
+    assert issuer["usage"] == "crl-signing,issuing-certificates,ocsp-signing,read-only"
     role = (await server.call("read", "pki/roles/web")).data
     assert (role["ttl"], role["max_ttl"], role["not_before_duration"]) == (3600, 7200, 60)
     assert (role["allowed_domains"], role["ou"], role["allow_localhost"]) == (["example.com"], ["Shop"], False)
     assert (role["cn_validations"], role["allowed_ip_sans_cidr"]) == (["email", "hostname"], ["10.0.0.0/8"])
-    made = (await server.call("update", "pki/issue/web", {"common_name": "a.example.com"})).data
+    issued = (await server.call("update", "pki/issue/web", {"common_name": "a.example.com"})).data
     root = x509.load_pem_x509_certificate(old.root["certificate"].encode())
-    x509.load_pem_x509_certificate(made["certificate"].encode()).verify_directly_issued_by(root)
+    x509.load_pem_x509_certificate(issued["certificate"].encode()).verify_directly_issued_by(root)
 
 
 async def test_certificates_can_be_revoked_and_stay_revoked(server, old):
@@ -48,17 +48,17 @@ async def test_certificates_can_be_revoked_and_stay_revoked(server, old):
         server, "pki", {**old.entries(), **stored(first), **stored(second), **revoked(first), "crls/config": numbers}
     )
     assert not report.left
-    shown = (await server.call("read", f"pki/cert/{serial(first, ':')}")).data
-    assert (shown["revocation_time"], shown["issuer_id"]) == (1749905211, ISSUER)
+    certificate_data = (await server.call("read", f"pki/cert/{serial(first, ':')}")).data
+    assert (certificate_data["revocation_time"], certificate_data["issuer_id"]) == (1749905211, ISSUER)
     before = await crl(server)
-    assert [each.serial_number for each in before] == [first.serial_number]
+    assert [entry.serial_number for entry in before] == [first.serial_number]
     assert before.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number > 40
     lease = server.tenant.router.get("pki/").engine.adopted_lease(
         "pki", {"secret_type": "pki", "serial_number": serial(second, ":")}
     )
     assert lease == ("certificate", {"serial_number": serial(second, ":")})
     await server.call("update", "pki/revoke", {"serial_number": serial(second, ":")})
-    assert {each.serial_number for each in await crl(server)} == {first.serial_number, second.serial_number}
+    assert {entry.serial_number for entry in await crl(server)} == {first.serial_number, second.serial_number}
 
 
 async def test_settings(server, old):
@@ -69,8 +69,8 @@ async def test_settings(server, old):
         "config/crl": {"version": 1, "expiry": "48h", "auto_rebuild": True, "ocsp_expiry": "", "unified_crl": False},
         "config/auto-tidy": tidying,
     }  # fmt: skip
-    own = {"aia_uris": {"ocsp_servers": ["http://ocsp.example.com"]}, "revocation_signature_algorithm": 10}
-    await adopt_mount(server, "pki", {**old.entries(**own), **entries})
+    issuer_fields = {"aia_uris": {"ocsp_servers": ["http://ocsp.example.com"]}, "revocation_signature_algorithm": 10}
+    await adopt_mount(server, "pki", {**old.entries(**issuer_fields), **entries})
     assert (await server.call("read", "pki/config/urls")).data["issuing_certificates"] == ("http://ca.example.com/ca",)
     assert (await server.call("read", "pki/config/cluster")).data["path"] == "https://vault.example.com/v1/pki"
     crls = (await server.call("read", "pki/config/crl")).data
@@ -95,6 +95,6 @@ async def test_what_cannot_be_read_is_reported(server, old):
     damaged = {"id": "x", "name": "x", "private_key": "made-up-secret"}
     roles = {"role/web": {"ttl": "soon"}, "role/newer": {**ROLE, "allowed_moons": ["io"]}}
     report = await adopt_mount(server, "pki", {**old.entries(), "config/key/x": damaged, **roles})
-    assert {each.path for each in report.left} == {"pki/key/x", "pki/roles/newer", "pki/roles/web"}
+    assert {item.path for item in report.left} == {"pki/key/x", "pki/roles/newer", "pki/roles/web"}
     assert "it would allow more than before: this server does not know allowed_moons" in str(report.left)
     assert "made-up" not in str(report.left)

@@ -1,4 +1,4 @@
-"""Roots, intermediates, several issuers and keys, and what is imported."""
+"""Tests for root and intermediate CAs, multiple issuers and keys, and imports."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from .conftest import YEAR, Mounted, certificate
 REFUSED = pytest.raises
 
 
-def extension(found, kind):
-    return found.extensions.get_extension_for_class(kind).value
+def extension(cert, kind):
+    return cert.extensions.get_extension_for_class(kind).value
 
 
-async def intermediate(pki, **more):
-    """Make an intermediate of the default issuer in the same mount; its id."""
+async def intermediate(pki, **extra):
+    """Create an intermediate CA under the default issuer in the same mount, and return its ID."""
     csr = (await pki.post("intermediate/generate/internal", common_name="Intermediate", key_type="ec"))["csr"]
-    signed = await pki.post("root/sign-intermediate", csr=csr, common_name="Intermediate", ttl="1000h", **more)
+    signed = await pki.post("root/sign-intermediate", csr=csr, common_name="Intermediate", ttl="1000h", **extra)
     data = await pki.post("intermediate/set-signed", certificate=signed["certificate"])
     (id_,) = data["imported_issuers"]
     assert data["mapping"][id_]
@@ -43,14 +43,14 @@ async def test_a_root_says_what_it_is(pki):
         organization="Örg Ltd", country="DE", permitted_dns_domains=".example.com,example.org", max_path_length=1,
         alt_names="ca.example.com", issuer_name="one", key_name="k",
     )  # fmt: skip
-    found = certificate(data)
-    assert found.subject.rfc4514_string() == "CN=Example Root,O=Örg Ltd,C=DE"
-    constraints = extension(found, x509.BasicConstraints)
+    cert = certificate(data)
+    assert cert.subject.rfc4514_string() == "CN=Example Root,O=Örg Ltd,C=DE"
+    constraints = extension(cert, x509.BasicConstraints)
     assert (constraints.ca, constraints.path_length) == (True, 1)
-    assert extension(found, x509.NameConstraints).permitted_subtrees == [
+    assert extension(cert, x509.NameConstraints).permitted_subtrees == [
         x509.DNSName(".example.com"), x509.DNSName("example.org"),
     ]  # fmt: skip
-    usage = extension(found, x509.KeyUsage)
+    usage = extension(cert, x509.KeyUsage)
     assert usage.key_cert_sign
     assert usage.crl_sign
     assert not usage.digital_signature
@@ -71,8 +71,8 @@ async def test_an_authority_is_limited_to_some_names(ca, side):
         await ca.root(**limits),
         await ca.post("root/sign-intermediate", csr=csr, common_name="Below", **limits),
     ):
-        found = extension(certificate(data), x509.NameConstraints)
-        assert getattr(found, f"{side}_subtrees") == [
+        constraints = extension(certificate(data), x509.NameConstraints)
+        assert getattr(constraints, f"{side}_subtrees") == [
             x509.DNSName("example.com"), x509.IPAddress(ip_network("192.0.2.0/24")),
             x509.IPAddress(ip_network("2001:db8::/32")), x509.RFC822Name(".example.com"),
             x509.RFC822Name("a@example.org"), x509.UniformResourceIdentifier("example.com"),
@@ -96,8 +96,8 @@ async def test_leaves_of_an_intermediate_come_with_the_whole_chain(ca):
     id_ = await intermediate(ca)
     await ca.post("roles/int", allow_any_name=True, key_type="ec", issuer_ref=id_)
     data = await ca.issue("int")
-    chain = [certificate(each) for each in data["ca_chain"]]
-    assert [each.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value for each in chain] == [
+    chain = [certificate(item) for item in data["ca_chain"]]
+    assert [item.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value for item in chain] == [
         "Intermediate", "Example Root",
     ]  # fmt: skip
     for child, parent in zip([certificate(data), *chain], chain, strict=False):
@@ -105,7 +105,7 @@ async def test_leaves_of_an_intermediate_come_with_the_whole_chain(ca):
 
 
 async def test_without_a_default_issuer_only_a_new_one_becomes_it(pki):
-    """No issuer that was not the default begins to sign because of another change."""
+    """An existing issuer never becomes the default as a side effect of another change."""
     first, other = [(await pki.root())["issuer_id"] for _ in range(2)]
     await pki("delete", f"issuer/{first}")
     await pki.post(f"issuer/{other}", issuer_name="other")
@@ -118,31 +118,31 @@ async def test_without_a_default_issuer_only_a_new_one_becomes_it(pki):
 async def test_the_default_issuer_in_all_forms(ca):
     id_ = await intermediate(ca)
     await ca.post("config/issuers", default=id_)
-    own = (await ca.get("cert/ca"))["certificate"]
+    issuer_pem = (await ca.get("cert/ca"))["certificate"]
     chain = (await ca.raw("ca_chain")).decode()
-    assert chain.startswith(own)
+    assert chain.startswith(issuer_pem)
     assert chain.count("BEGIN") == 2
-    shown = await ca.get("cert/ca_chain")
-    assert shown["certificate"] == shown["ca_chain"] == chain
-    assert await ca.raw("ca/pem") == await ca.raw("cert/ca/raw/pem") == own.encode()
-    assert await ca.raw("ca") == await ca.raw("cert/ca/raw") == certificate(own).public_bytes(Encoding.DER)
+    data = await ca.get("cert/ca_chain")
+    assert data["certificate"] == data["ca_chain"] == chain
+    assert await ca.raw("ca/pem") == await ca.raw("cert/ca/raw/pem") == issuer_pem.encode()
+    assert await ca.raw("ca") == await ca.raw("cert/ca/raw") == certificate(issuer_pem).public_bytes(Encoding.DER)
 
 
 async def test_phones_of_apple_get_a_profile(ca):
-    """With the root, which they have to trust, and what is below it."""
+    """The profile contains the root, which the device must trust, and the intermediates below it."""
     await ca.post("config/issuers", default=await intermediate(ca))
     raw = await ca.raw("ca/profile")
-    found = plistlib.loads(raw)
-    own, root = found["PayloadContent"]
-    assert own["PayloadContent"] == await ca.raw("ca")
-    assert (own["PayloadType"], root["PayloadType"]) == ("com.apple.security.pkcs1", "com.apple.security.root")
-    assert found["PayloadDisplayName"] == own["PayloadDisplayName"] == "Intermediate"
-    assert len({each["PayloadUUID"] for each in (found, own, root)}) == 3
-    assert raw == await ca.raw("ca/profile")  # it replaces the one from before
+    profile = plistlib.loads(raw)
+    issuer, root = profile["PayloadContent"]
+    assert issuer["PayloadContent"] == await ca.raw("ca")
+    assert (issuer["PayloadType"], root["PayloadType"]) == ("com.apple.security.pkcs1", "com.apple.security.root")
+    assert profile["PayloadDisplayName"] == issuer["PayloadDisplayName"] == "Intermediate"
+    assert len({payload["PayloadUUID"] for payload in (profile, issuer, root)}) == 3
+    assert raw == await ca.raw("ca/profile")  # identical, so it replaces an installed profile
 
 
 async def test_a_cross_signed_root_is_part_of_the_chain(ca):
-    """Who trusts only the old root still finds a way to it."""
+    """A client that trusts only the old root can still build a path to it."""
     await ca.root(common_name="New Root", issuer_name="new")
     new = (await ca.get("issuer/new"))["key_id"]
     csr = (await ca.post("intermediate/cross-sign", common_name="New Root", key_ref=new))["csr"]
@@ -150,21 +150,21 @@ async def test_a_cross_signed_root_is_part_of_the_chain(ca):
     await ca.post("issuers/import/cert", pem_bundle=crossed)
     await ca.post("config/issuers", default="new")
     id_ = await intermediate(ca)
-    chain = [certificate(each) for each in (await ca.get(f"issuer/{id_}"))["ca_chain"]]
-    pairs = [(each.subject.rfc4514_string(), each.issuer.rfc4514_string()) for each in chain]
+    chain = [certificate(item) for item in (await ca.get(f"issuer/{id_}"))["ca_chain"]]
+    pairs = [(item.subject.rfc4514_string(), item.issuer.rfc4514_string()) for item in chain]
     assert pairs == [
         ("CN=Intermediate", "CN=New Root"), ("CN=New Root", "CN=New Root"), ("CN=New Root", "CN=Example Root"),
         ("CN=Example Root", "CN=Example Root"),
     ]  # fmt: skip
     await ca.post("roles/direct", issuer_ref="new", allow_any_name=True, key_type="ec")
-    assert [certificate(each) for each in (await ca.issue("direct"))["ca_chain"]] == chain[1:]
+    assert [certificate(item) for item in (await ca.issue("direct"))["ca_chain"]] == chain[1:]
 
 
 async def test_a_request_may_ask_for_key_usages(ca):
-    asked = await ca.post(
+    generated = await ca.post(
         "intermediate/generate/internal", common_name="A", key_type="ec", key_usage="CertSign,CRLSign"
     )
-    usage = extension(x509.load_pem_x509_csr(asked["csr"].encode()), x509.KeyUsage)
+    usage = extension(x509.load_pem_x509_csr(generated["csr"].encode()), x509.KeyUsage)
     assert (usage.key_cert_sign, usage.crl_sign, usage.digital_signature) == (True, True, False)
 
 
@@ -178,34 +178,36 @@ async def test_an_authority_gets_the_limits_that_its_request_asks_for(ca):
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Outside")])
     request = x509.CertificateSigningRequestBuilder().subject_name(name)
     usage = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
-    for each in (*limits, usage, x509.BasicConstraints(True, 7)):
-        request = request.add_extension(each, critical=True)
+    for item in (*limits, usage, x509.BasicConstraints(True, 7)):
+        request = request.add_extension(item, critical=True)
     csr = request.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
-    found = certificate(await ca.post("root/sign-intermediate", csr=csr, use_csr_values=True))
-    assert [each.value for each in found.extensions if each.value in limits] == limits
-    assert (extension(found, x509.BasicConstraints).ca, extension(found, x509.BasicConstraints).path_length) == (
+    cert = certificate(await ca.post("root/sign-intermediate", csr=csr, use_csr_values=True))
+    assert [item.value for item in cert.extensions if item.value in limits] == limits
+    assert (extension(cert, x509.BasicConstraints).ca, extension(cert, x509.BasicConstraints).path_length) == (
         True,
         None,
     )
-    assert (extension(found, x509.KeyUsage).digital_signature, extension(found, x509.KeyUsage).key_cert_sign) == (
+    assert (extension(cert, x509.KeyUsage).digital_signature, extension(cert, x509.KeyUsage).key_cert_sign) == (
         True,
         True,
     )
-    own = {"permitted_dns_domains": "a.example.com", "ext_key_usage": "ClientAuth"}
-    found = certificate(await ca.post("root/sign-intermediate", csr=csr, use_csr_values=True, **own))
-    assert extension(found, x509.NameConstraints).permitted_subtrees == [x509.DNSName("a.example.com")]
-    assert extension(found, x509.ExtendedKeyUsage) == x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
+    overrides = {"permitted_dns_domains": "a.example.com", "ext_key_usage": "ClientAuth"}
+    cert = certificate(await ca.post("root/sign-intermediate", csr=csr, use_csr_values=True, **overrides))
+    assert extension(cert, x509.NameConstraints).permitted_subtrees == [x509.DNSName("a.example.com")]
+    assert extension(cert, x509.ExtendedKeyUsage) == x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
 
 
 async def test_an_authority_is_signed_under_the_name_in_its_request(ca):
-    asked = await ca.post("intermediate/generate/internal", common_name="Lower", serial_number="7", organization="Old")
-    for more, name in (
+    generated = await ca.post(
+        "intermediate/generate/internal", common_name="Lower", serial_number="7", organization="Old"
+    )
+    for extra, name in (
         ({}, "2.5.4.5=7,CN=Lower"),
         ({"organization": "Example"}, "2.5.4.5=7,CN=Lower,O=Example"),
         ({"common_name": "Other", "serial_number": "8"}, "2.5.4.5=8,CN=Other"),
         ({"common_name": "Other", "use_csr_values": True}, "2.5.4.5=7,CN=Lower,O=Old"),
     ):
-        signed = await ca.post("root/sign-intermediate", csr=asked["csr"], **more)
+        signed = await ca.post("root/sign-intermediate", csr=generated["csr"], **extra)
         assert certificate(signed).subject.rfc4514_string() == name
 
 
@@ -229,8 +231,8 @@ async def test_an_issuer_without_room_below_it_signs_no_others(pki):
     with REFUSED(InvalidRequest, match="not below that of the issuer"):
         await intermediate(pki, max_path_length=1)
     id_ = await intermediate(pki)
-    found = certificate(await pki.get(f"issuer/{id_}"))
-    assert extension(found, x509.BasicConstraints).path_length == 0
+    cert = certificate(await pki.get(f"issuer/{id_}"))
+    assert extension(cert, x509.BasicConstraints).path_length == 0
 
 
 async def test_a_root_is_followed_by_another_without_a_pause(ca):
@@ -243,7 +245,7 @@ async def test_a_root_is_followed_by_another_without_a_pause(ca):
 
 
 async def test_the_second_rotation_of_a_root_does_not_seem_to_succeed(ca):
-    """The first new root keeps the name next, which is what root/replace looks for."""
+    """The first new root keeps the name ``next``, which is what root/replace looks for."""
     await ca.post("root/rotate/internal", common_name="Second", key_type="ec", ttl="1000h")
     await ca.post("root/replace")
     third = await ca("update", "root/rotate/internal", common_name="Third", key_type="ec", ttl="1000h")
@@ -269,9 +271,9 @@ async def test_how_an_issuer_is_used(ca):
     await ca("patch", "issuer/first", usage="issuing-certificates")
     with REFUSED(InvalidRequest, match="beyond the expiration of the CA certificate"):
         await ca.issue(ttl="", not_after="2050-01-01T00:00:00Z")
-    ends = (await ca.root(common_name="x"))["expiration"]
+    expires_at = (await ca.root(common_name="x"))["expiration"]
     await ca("patch", "issuer/first", leaf_not_after_behavior="truncate")
-    assert (await ca.issue(ttl="", not_after="2050-01-01T00:00:00Z"))["expiration"] == ends
+    assert (await ca.issue(ttl="", not_after="2050-01-01T00:00:00Z"))["expiration"] == expires_at
     await ca("patch", "issuer/first", leaf_not_after_behavior="permit")
     assert (await ca.issue(ttl="", not_after="2050-01-01T00:00:00Z"))["expiration"] == ca.clock.time() + 20 * YEAR
 
@@ -279,45 +281,45 @@ async def test_how_an_issuer_is_used(ca):
 async def test_an_issuer_can_limit_how_long_the_authorities_below_it_last(ca):
     ca.engine.context.system.max_ttl = lambda: 20 * YEAR
     csr = (await ca.post("intermediate/generate/internal", common_name="below"))["csr"]
-    wanted = {"csr": csr, "common_name": "below", "ttl": 15 * YEAR}
+    body = {"csr": csr, "common_name": "below", "ttl": 15 * YEAR}
     for behavior, limited in (("err", None), ("truncate", True), ("permit", False)):
         await ca("patch", "issuer/default", leaf_not_after_behavior=behavior)
         if limited is None:
             with REFUSED(InvalidRequest, match="beyond the expiration of the CA certificate"):
-                await ca.post("root/sign-intermediate", **wanted, enforce_leaf_not_after_behavior=True)
+                await ca.post("root/sign-intermediate", **body, enforce_leaf_not_after_behavior=True)
             continue
-        signed = await ca.post("root/sign-intermediate", **wanted, enforce_leaf_not_after_behavior=True)
+        signed = await ca.post("root/sign-intermediate", **body, enforce_leaf_not_after_behavior=True)
         assert (signed["expiration"] < ca.clock.time() + 15 * YEAR) == limited
 
 
 async def test_an_authority_does_not_outlive_its_issuer_by_accident(ca):
-    """Clients refuse its certificates from the moment when the issuer ends."""
+    """Clients would reject its certificates as soon as the issuer expires."""
     ca.engine.context.system.max_ttl = lambda: 20 * YEAR
     csr = (await ca.post("intermediate/generate/internal", common_name="below"))["csr"]
-    wanted = {"csr": csr, "common_name": "below", "ttl": 15 * YEAR}
-    ends = (await ca("read", "issuer/default/json")).data["certificate"]
-    ends = x509.load_pem_x509_certificate(ends.encode()).not_valid_after_utc.timestamp()
+    body = {"csr": csr, "common_name": "below", "ttl": 15 * YEAR}
+    expires_at = (await ca("read", "issuer/default/json")).data["certificate"]
+    expires_at = x509.load_pem_x509_certificate(expires_at.encode()).not_valid_after_utc.timestamp()
     for behavior in ("err", "permit"):
         await ca("patch", "issuer/default", leaf_not_after_behavior=behavior)
-        assert (await ca.post("root/sign-intermediate", **wanted))["expiration"] == ends
+        assert (await ca.post("root/sign-intermediate", **body))["expiration"] == expires_at
     await ca("patch", "issuer/default", leaf_not_after_behavior="always_enforce_err")
     for enforced in (True, False):
         with REFUSED(InvalidRequest, match="beyond the expiration of the CA certificate"):
-            await ca.post("root/sign-intermediate", **wanted, enforce_leaf_not_after_behavior=enforced)
+            await ca.post("root/sign-intermediate", **body, enforce_leaf_not_after_behavior=enforced)
 
 
 async def test_a_revoked_issuer_is_in_the_crl_of_who_issued_it(ca):
     id_ = await intermediate(ca)
     await ca.post("roles/int", allow_any_name=True, key_type="ec", issuer_ref=id_)
     await ca.issue("int")
-    shown = await ca.post(f"issuer/{id_}/revoke")
-    assert shown["revoked"]
+    issuer = await ca.post(f"issuer/{id_}/revoke")
+    assert issuer["revoked"]
     with REFUSED(InvalidRequest, match="required usage"):
         await ca.issue("int")
     with REFUSED(InvalidRequest, match="unable to modify its usage"):
         await ca("patch", f"issuer/{id_}", usage="issuing-certificates")
     (entry,) = x509.load_der_x509_crl(await ca.raw("crl"))
-    assert entry.serial_number == certificate(shown).serial_number
+    assert entry.serial_number == certificate(issuer).serial_number
 
 
 async def test_a_revoked_issuer_keeps_its_manual_chain(ca):
@@ -338,12 +340,12 @@ async def test_a_bundle_may_contain_something_twice(ca, mount):
 
 
 async def test_a_self_issued_certificate_is_signed_as_it_is(ca, mount):
-    own = (await ca.root(common_name="Other", issuer_name="other"))["certificate"]
-    data = await ca.post("root/sign-self-issued", certificate=own)
+    self_issued = (await ca.root(common_name="Other", issuer_name="other"))["certificate"]
+    data = await ca.post("root/sign-self-issued", certificate=self_issued)
     signed = certificate(data)
     signed.verify_directly_issued_by(certificate(data["issuing_ca"]))
-    assert signed.subject == certificate(own).subject
-    assert signed.public_key() == certificate(own).public_key()
+    assert signed.subject == certificate(self_issued).subject
+    assert signed.public_key() == certificate(self_issued).public_key()
     leaf = await ca.issue()
     with REFUSED(InvalidRequest, match="not a CA certificate"):
         await ca.post("root/sign-self-issued", certificate=leaf["certificate"])
@@ -354,8 +356,8 @@ async def test_what_another_mount_has_can_be_imported(ca, mount):
     root = await other.root(exported="exported")
     both = f"{root['private_key']}\n{root['certificate']}"
     leaf = await other.post("roles/any", allow_any_name=True, key_type="ec") and await other.issue()
-    for spoilt in (both, both.replace("\n", "\r\n"), "\ufeff" + both, "\0".join(both)):
-        data = await ca.post("issuers/import/bundle", pem_bundle=spoilt)
+    for bundle in (both, both.replace("\n", "\r\n"), "\ufeff" + both, "\0".join(both)):
+        data = await ca.post("issuers/import/bundle", pem_bundle=bundle)
     assert data["imported_issuers"] is data["imported_keys"] is None
     (id_,) = data["existing_issuers"]
     await ca.post("revoke", certificate=leaf["certificate"])
@@ -364,48 +366,48 @@ async def test_what_another_mount_has_can_be_imported(ca, mount):
 
 
 async def test_a_renewed_or_cross_signed_authority_keeps_its_name_and_key_identifier(ca, mount):
-    """Many CAs do not encode them as Caveau does. Clients only find the way up if every byte stays the same."""
+    """Many CAs encode these differently from Caveau. Clients can build the chain only if every byte stays the same."""
     common = x509.NameAttribute(NameOID.COMMON_NAME, "Old", _ASN1Type.PrintableString)
     key, name = (
         ec.generate_private_key(ec.SECP256R1()),
         x509.Name([common, x509.NameAttribute(NameOID.COUNTRY_NAME, "DE")]),
     )
     now, identifier = datetime.now(UTC), x509.SubjectKeyIdentifier(b"1234567890")
-    made = x509.CertificateBuilder(name, name, key.public_key(), 7, now, now + timedelta(days=99))
-    made = made.add_extension(x509.BasicConstraints(True, None), critical=True).add_extension(
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 7, now, now + timedelta(days=99))
+    builder = builder.add_extension(x509.BasicConstraints(True, None), critical=True).add_extension(
         identifier, critical=False
     )
-    text = made.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
+    text = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
     text += key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     old = Mounted(mount(Pki))
     await old.post("config/ca", pem_bundle=text)
-    asked = {"common_name": "Old", "country": "DE"}
-    csr = (await old.post("intermediate/cross-sign", **asked))["csr"]
-    for more, expected in (({}, identifier), ({"skid": "0a:0b"}, x509.SubjectKeyIdentifier(b"\x0a\x0b"))):
-        found = certificate(await ca.post("root/sign-intermediate", csr=csr, use_csr_values=True, **more))
-        assert extension(found, x509.SubjectKeyIdentifier) == expected
-    renewed = certificate(await old.post("issuers/generate/root/existing", **asked, ttl="999h"))
+    subject = {"common_name": "Old", "country": "DE"}
+    csr = (await old.post("intermediate/cross-sign", **subject))["csr"]
+    for extra, expected in (({}, identifier), ({"skid": "0a:0b"}, x509.SubjectKeyIdentifier(b"\x0a\x0b"))):
+        cert = certificate(await ca.post("root/sign-intermediate", csr=csr, use_csr_values=True, **extra))
+        assert extension(cert, x509.SubjectKeyIdentifier) == expected
+    renewed = certificate(await old.post("issuers/generate/root/existing", **subject, ttl="999h"))
     assert extension(renewed, x509.SubjectKeyIdentifier) == identifier
-    for each in (found, renewed, certificate(await ca.post("root/sign-intermediate", csr=csr, **asked))):
-        assert each.subject.public_bytes() == name.public_bytes()
+    for signed in (cert, renewed, certificate(await ca.post("root/sign-intermediate", csr=csr, **subject))):
+        assert signed.subject.public_bytes() == name.public_bytes()
 
 
 async def test_an_authority_that_may_not_sign_crls(ca, mount):
-    """Clients refuse CRLs from an issuer whose certificate lacks the key usage cRLSign."""
+    """Clients reject CRLs from an issuer whose certificate lacks the key usage cRLSign."""
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Old")])
     now = datetime.now(UTC)
-    made = x509.CertificateBuilder(name, name, key.public_key(), 7, now, now + timedelta(days=99))
-    made = made.add_extension(x509.BasicConstraints(True, None), critical=True)
-    made = made.add_extension(
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 7, now, now + timedelta(days=99))
+    builder = builder.add_extension(x509.BasicConstraints(True, None), critical=True)
+    builder = builder.add_extension(
         x509.KeyUsage(False, False, False, False, False, True, False, False, False), critical=True
     )
-    text = made.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
+    text = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
     text += key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     old = Mounted(mount(Pki))
     assert "lacks the key usage cRLSign" in (await old("update", "config/ca", pem_bundle=text)).warnings[-1]
-    able = "issuing-certificates,ocsp-signing,read-only"
-    assert (await old.get("issuer/default"))["usage"] == able
-    assert (await old.post("issuer/default", issuer_name="old"))["usage"] == able
+    usage = "issuing-certificates,ocsp-signing,read-only"
+    assert (await old.get("issuer/default"))["usage"] == usage
+    assert (await old.post("issuer/default", issuer_name="old"))["usage"] == usage
     for refused in (old.post("issuer/old", usage="crl-signing"), old.raw("issuer/old/crl/der")):
         with REFUSED(InvalidRequest, match="lacks the key usage cRLSign"):
             await refused
@@ -414,10 +416,10 @@ async def test_an_authority_that_may_not_sign_crls(ca, mount):
 
 
 async def test_a_signed_certificate_for_another_mount_is_reported(ca, mount):
-    answer = await Mounted(mount(Pki))(
+    response = await Mounted(mount(Pki))(
         "update", "intermediate/set-signed", certificate=(await ca.root())["certificate"]
     )
-    assert "belongs to a key of this mount" in answer.warnings[-1]
+    assert "belongs to a key of this mount" in response.warnings[-1]
 
 
 async def test_a_key_that_does_not_fit_is_reported(ca, mount):
@@ -432,12 +434,12 @@ async def test_a_key_that_does_not_fit_is_reported(ca, mount):
 
 
 async def test_an_old_authority_with_a_weak_key_completes_chains(ca):
-    """But it does not sign anything here."""
+    """Its certificate can be imported, but not its key."""
     key, name = rsa.generate_private_key(65537, 1024), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Old")])
     now = datetime.now(UTC)
-    made = x509.CertificateBuilder(name, name, key.public_key(), 7, now, now + timedelta(days=99))
-    made = made.add_extension(x509.BasicConstraints(True, None), critical=True).sign(key, hashes.SHA256())
-    text = made.public_bytes(Encoding.PEM).decode()
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 7, now, now + timedelta(days=99))
+    builder = builder.add_extension(x509.BasicConstraints(True, None), critical=True).sign(key, hashes.SHA256())
+    text = builder.public_bytes(Encoding.PEM).decode()
     assert (await ca.post("issuers/import/cert", pem_bundle=text))["imported_issuers"]
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     with REFUSED(InvalidRequest, match="RSA keys < 2048 bits are unsafe"):
@@ -470,7 +472,7 @@ async def test_nothing_is_imported_by_half(ca):
 
 
 async def test_terraform_notices_that_an_issuer_was_deleted(ca):
-    """It creates a root again if it gets the status 500 with this text."""
+    """Terraform recreates a root if it gets status 500 with this message."""
     with REFUSED(InvalidRequest, match="^unable to find PKI issuer for reference: gone$") as refused:
         await ca.raw("issuer/gone/pem")
     assert refused.value.response.status == 500
@@ -498,7 +500,7 @@ async def test_an_issuer_without_a_key_has_no_crl(ca, mount):
     other = Mounted(mount(Pki))
     await other.root()
     await ca.post("issuers/import/cert", pem_bundle=(await other.get("issuer/default"))["certificate"])
-    (keyless,) = [id_ for id_, each in (await ca("list", "issuers")).data["key_info"].items() if not each["key_id"]]
+    (keyless,) = [id_ for id_, info in (await ca("list", "issuers")).data["key_info"].items() if not info["key_id"]]
     with REFUSED(InvalidRequest, match=f"^unable to find CRL for issuer {keyless}"):
         await ca.get(f"issuer/{keyless}/crl")
 
@@ -526,11 +528,11 @@ async def test_keys_that_issuers_need_stay(ca):
 
 
 async def test_a_path_that_does_not_lead_to_the_mount_is_pointed_out(ca):
-    """ACME clients only say that they got a 403."""
+    """Otherwise, ACME clients only report a 403."""
     ca.mount.engine.context = Context(mount_point="ca/", namespace="home/")
     for path, right in (("/v1/ca", False), ("", False), ("/v1/home/ca", True), ("/v1/home/ca/", True)):
-        answer = await ca("update", "config/cluster", path=f"https://example.com{path}")
-        assert answer.warnings == [] if right else "/v1/home/ca" in answer.warnings[0]
+        response = await ca("update", "config/cluster", path=f"https://example.com{path}")
+        assert response.warnings == [] if right else "/v1/home/ca" in response.warnings[0]
 
 
 async def test_urls_are_filled_in(ca):
@@ -544,10 +546,10 @@ async def test_urls_are_filled_in(ca):
         ocsp_servers="{{cluster_aia_path}}/ocsp",
         enable_templating=True,
     )
-    found, id_ = certificate(await ca.issue()), (await ca.get("config/issuers"))["default"]
-    described = [each.access_location.value for each in extension(found, x509.AuthorityInformationAccess)]
-    assert described == ["http://example.com/v1/pki/ocsp", f"http://example.com/v1/pki/issuer/{id_}/der"]
-    (point,) = extension(found, x509.CRLDistributionPoints)
+    cert, id_ = certificate(await ca.issue()), (await ca.get("config/issuers"))["default"]
+    urls = [access.access_location.value for access in extension(cert, x509.AuthorityInformationAccess)]
+    assert urls == ["http://example.com/v1/pki/ocsp", f"http://example.com/v1/pki/issuer/{id_}/der"]
+    (point,) = extension(cert, x509.CRLDistributionPoints)
     assert point.full_name == [x509.UniformResourceIdentifier("http://example.com/v1/pki/crl")]
     await ca("patch", "issuer/default", crl_distribution_points="http://other.example.com/crl")
     with REFUSED(x509.ExtensionNotFound):
@@ -572,11 +574,11 @@ async def intermediates(server):
 
 
 async def test_an_issuer_whose_certificate_is_revoked_issues_nothing(server):
-    """Whichever way it was revoked, and also if it is imported only afterwards."""
+    """This holds however it was revoked, even if it is imported only afterwards."""
     post, signed, first = await intermediates(server)
-    for each in signed:
-        answer = await post("revoke", serial_number=each["serial_number"])
-        assert bool(answer.warnings) == (each is signed[0])
+    for data in signed:
+        response = await post("revoke", serial_number=data["serial_number"])
+        assert bool(response.warnings) == (data is signed[0])
     second = (await post("intermediate/set-signed", certificate=signed[1]["certificate"])).data["imported_issuers"][0]
     for issuer in (first, second):
         assert (await server.call("read", f"pki/issuer/{issuer}")).data["revoked"]

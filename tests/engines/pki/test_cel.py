@@ -19,7 +19,7 @@ CN = "Subject: PKIX.Name{CommonName: 'a.example'}"
 
 @pytest.fixture(scope="module")
 def programs():
-    """One process for all tests."""
+    """One evaluator process that all tests share."""
     programs = Evaluator(SCHEMA)
     yield programs
     programs.close()
@@ -27,7 +27,7 @@ def programs():
 
 @pytest.fixture
 def decide(ca, programs):
-    """``await decide(expression, ...)``: make a role with this program, and ask it for a certificate."""
+    """Return a function that writes a role with the given CEL expression and requests a certificate from it."""
     ca.engine.programs = programs
 
     async def decide(expression, path="issue", *, variables=(), **request):
@@ -38,8 +38,8 @@ def decide(ca, programs):
     return decide
 
 
-def output(template, more=""):
-    return f"ValidationOutput{{template: CertTemplate{{{template}}}, key_type: 'ec'{more}}}"
+def output(template, extra_fields=""):
+    return f"ValidationOutput{{template: CertTemplate{{{template}}}, key_type: 'ec'{extra_fields}}}"
 
 
 def request(*names, common_name="a.example"):
@@ -57,12 +57,12 @@ async def test_a_program_decides_what_is_issued(ca, clock, decide):
         ("out", "ValidationOutput{template: cert, key_type: 'ec', key_bits: 384u, warnings: ['short']}"),
         ("err", "'only names below example'  // shown to the client"),
     ]  # fmt: skip
-    answer = await decide("allowed ? out : err", variables=variables, common_name="a.example", ttl="1h")
-    found = certificate(answer.data)
-    assert found.subject.rfc4514_string() == "CN=a.example"
-    assert found.not_valid_after_utc.timestamp() == int(clock.time()) + 3600
-    assert found.public_key().key_size == 384
-    assert answer.warnings == ["short"]
+    response = await decide("allowed ? out : err", variables=variables, common_name="a.example", ttl="1h")
+    cert = certificate(response.data)
+    assert cert.subject.rfc4514_string() == "CN=a.example"
+    assert cert.not_valid_after_utc.timestamp() == int(clock.time()) + 3600
+    assert cert.public_key().key_size == 384
+    assert response.warnings == ["short"]
     for refused in ({"common_name": "a.com"}, {}):
         with pytest.raises(InvalidRequest, match="only names below example"):
             await ca("update", "cel/issue/r", refused)
@@ -70,9 +70,9 @@ async def test_a_program_decides_what_is_issued(ca, clock, decide):
 
 async def test_the_mount_limits_how_long_certificates_last(ca, decide):
     ca.engine.context.system.max_ttl = lambda: 86400
-    answer = await decide(output(f"{CN}, NotAfter: now + duration('9000h')"))
-    assert answer.data["expiration"] == int(ca.clock.time()) + 86400
-    assert "the certificate ends earlier" in answer.warnings[0]
+    response = await decide(output(f"{CN}, NotAfter: now + duration('9000h')"))
+    assert response.data["expiration"] == int(ca.clock.time()) + 86400
+    assert "the certificate ends earlier" in response.warnings[0]
 
 
 async def test_what_a_template_can_contain(decide):
@@ -83,17 +83,17 @@ async def test_what_a_template_can_contain(decide):
         " IsCA: true, MaxPathLenZero: true, PermittedDNSDomains: ['a.example'], PermittedDNSDomainsCritical: true,"
         " Policies: [OID{arc: [1u, 2u, 3u]}], ExtraExtensions: [PKIX.Extension{Id: [1, 2, 4], Value: b'\\005\\000'}]"
     ))).data)  # fmt: skip
-    found = {type(each.value): each.value for each in issued.extensions}
-    usage = found[x509.KeyUsage]
+    extensions = {type(item.value): item.value for item in issued.extensions}
+    usage = extensions[x509.KeyUsage]
     assert (usage.digital_signature, usage.key_agreement, usage.key_encipherment) == (True, True, False)
-    assert [each.dotted_string for each in found[x509.ExtendedKeyUsage]] == ["1.3.6.1.5.5.7.3.1"]
-    assert {str(each.value) for each in found[x509.SubjectAlternativeName]} == {
+    assert [item.dotted_string for item in extensions[x509.ExtendedKeyUsage]] == ["1.3.6.1.5.5.7.3.1"]
+    assert {str(item.value) for item in extensions[x509.SubjectAlternativeName]} == {
         "10.0.0.1", "spiffe://a/b", "me@a.example",
     }  # fmt: skip
-    assert found[x509.BasicConstraints] == x509.BasicConstraints(True, 0)
-    assert found[x509.NameConstraints].permitted_subtrees == [x509.DNSName("a.example")]
-    assert found[x509.CertificatePolicies][0].policy_identifier.dotted_string == "1.2.3"
-    assert found[x509.UnrecognizedExtension].value == b"\5\0"
+    assert extensions[x509.BasicConstraints] == x509.BasicConstraints(True, 0)
+    assert extensions[x509.NameConstraints].permitted_subtrees == [x509.DNSName("a.example")]
+    assert extensions[x509.CertificatePolicies][0].policy_identifier.dotted_string == "1.2.3"
+    assert extensions[x509.UnrecognizedExtension].value == b"\5\0"
 
 
 async def test_a_program_sees_the_signing_request(decide):

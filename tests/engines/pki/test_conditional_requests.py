@@ -1,4 +1,4 @@
-"""``If-Modified-Since``."""
+"""Tests for conditional requests with ``If-Modified-Since``."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ def ask(ca):
     async def ask(path, since=""):
         """Return the status and ``Last-Modified``."""
         headers = {"if-modified-since": since} if since else {}
-        answer = await ca.engine.handle(Request("read", path, ca.view, headers=headers))
-        assert answer.status != 304 or answer.data is answer.body is None
-        return answer.status or 200, answer.headers.get("Last-Modified")
+        response = await ca.engine.handle(Request("read", path, ca.view, headers=headers))
+        assert response.status != 304 or response.data is response.body is None
+        return response.status or 200, response.headers.get("Last-Modified")
 
     return ask
 
 
 @pytest.mark.parametrize("path", CERTIFICATES + CRLS + DELTAS)
 async def test_what_has_not_changed_is_not_sent_again(ca, clock, ask, path):
-    assert await ask(path) == (200, None)  # it may still change at this time
+    assert await ask(path) == (200, None)  # it could still change within this second
     clock.advance(60)
     status, modified = await ask(path)
     assert status == 200

@@ -1,4 +1,4 @@
-"""Names that an issuer may not have below it."""
+"""Tests that issuers enforce their name constraints."""
 
 from __future__ import annotations
 
@@ -27,8 +27,10 @@ CASES = [
 
 @pytest.mark.parametrize(("limits", "names", "refused"), CASES)
 async def test_an_issuer_signs_only_names_that_its_constraints_allow(pki, limits, names, refused):
-    """Each case was also tried with ``openssl verify``. It accepts the wildcard name that covers an excluded host, but
-    newer clients written in Go do not."""
+    """Each case was also checked with ``openssl verify``.
+
+    OpenSSL accepts the wildcard name that covers an excluded host, but newer Go clients do not.
+    """
     await pki.root(**limits)
     await pki.post("roles/any", allow_any_name=True, allowed_uri_sans="*", require_cn=False, key_type="ec")
     if refused:
@@ -41,7 +43,7 @@ async def test_an_issuer_signs_only_names_that_its_constraints_allow(pki, limits
 
 @pytest.mark.parametrize("use_csr_values", [True, False])
 async def test_so_does_it_for_intermediates(pki, use_csr_values):
-    """Clients would refuse all certificates below it. Vault's requests have the common name as a host."""
+    """Clients would reject all certificates below it. Vault's CSRs include the common name as a DNS name."""
     await pki.root(permitted_dns_domains="example.com")
     names = {"common_name": "Web", "alt_names": "web"}
     csr = (await pki.post("intermediate/generate/internal", key_type="ec", **names))["csr"]
@@ -50,7 +52,7 @@ async def test_so_does_it_for_intermediates(pki, use_csr_values):
 
 
 async def test_the_constraints_apply_to_every_way_to_sign(pki):
-    """Also to a common name alone, which some clients take for a host."""
+    """They also apply to a common name without SANs, which some clients treat as a host name."""
     await pki.root(permitted_dns_domains="example.com")
     await pki.post("roles/any", allow_any_name=True, key_type="ec")
     csr = (await pki.post("intermediate/generate/internal", key_type="ec", common_name="a.other.org"))["csr"]
@@ -69,7 +71,9 @@ async def test_the_constraints_apply_to_every_way_to_sign(pki):
 
 
 async def test_the_constraints_of_all_issuers_above_apply(pki):
-    """``manual_chain`` only says which certificates clients get. If there is a second chain, some clients accept it."""
+    """``manual_chain`` only selects which certificates clients get. If there is a second chain, some clients accept
+    it.
+    """
     await pki.root(permitted_dns_domains="example.com", issuer_name="limited")
     csr = (await pki.post("intermediate/generate/internal", key_type="ec", common_name="Lower"))["csr"]
     lower = (await pki.post("issuer/limited/sign-intermediate", csr=csr, common_name="Lower"))["certificate"]
@@ -100,7 +104,7 @@ async def test_another_root_is_cross_signed_within_the_limits_of_the_issuer(pki)
 
 
 async def test_limits_that_are_empty_by_accident_are_refused(pki):
-    """Such as ``"$A,$B"`` when these variables are not set."""
+    """For example, ``"$A,$B"`` when these shell variables are not set."""
     for name in ("permitted_dns_domains", "excluded_ip_ranges", "permitted_uri_domains"):
         with pytest.raises(InvalidRequest, match="only empty items"):
             await pki.root(**{name: ","})

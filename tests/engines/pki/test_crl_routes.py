@@ -1,4 +1,4 @@
-"""CRLs, whole and delta, and when they are built."""
+"""Tests for complete and delta CRLs, and for when they are rebuilt."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ async def crl(pki, path="crl"):
     return x509.load_der_x509_crl(await pki.raw(path))
 
 
-def number(found):
-    return found.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
+def number(parsed_crl):
+    return parsed_crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
 
 
-def serials(found):
-    return {each.serial_number for each in found}
+def serials(parsed_crl):
+    return {entry.serial_number for entry in parsed_crl}
 
 
 async def revoke(pki):
@@ -44,11 +44,11 @@ async def test_a_crl_has_what_was_revoked(pki, clock, kind):
     assert empty.is_signature_valid(root.public_key())
     assert serials(empty) == set()
     revoked = {await revoke(pki), await revoke(pki)}
-    found = await crl(pki)
-    assert found.is_signature_valid(root.public_key())
-    assert serials(found) == revoked
-    assert number(found) > number(empty)
-    assert found.next_update_utc.timestamp() == clock.time() + 72 * HOUR
+    parsed_crl = await crl(pki)
+    assert parsed_crl.is_signature_valid(root.public_key())
+    assert serials(parsed_crl) == revoked
+    assert number(parsed_crl) > number(empty)
+    assert parsed_crl.next_update_utc.timestamp() == clock.time() + 72 * HOUR
 
 
 async def test_a_crl_has_a_limited_size(ca):
@@ -74,7 +74,9 @@ async def test_it_is_built_again_only_when_something_changed_or_it_ends(ca, cloc
 
 
 async def test_a_crl_is_good_until_the_next_download(ca, clock):
-    """Clients download it from time to time. One that was about to end would soon make them refuse everybody."""
+    """Clients download the CRL periodically. One that is about to expire would soon make them reject every
+    certificate.
+    """
     await crl(ca)
     for _ in range(5):
         clock.advance(24 * HOUR)
@@ -82,16 +84,16 @@ async def test_a_crl_is_good_until_the_next_download(ca, clock):
     await ca.post("issuer/default", usage="issuing-certificates")
     last = await ca.raw("crl")
     clock.advance(35 * HOUR)
-    assert await ca.raw("crl") == last  # there will be no other
+    assert await ca.raw("crl") == last  # the issuer cannot sign a newer one
 
 
 async def test_an_issuer_that_signs_no_more_crls_keeps_its_last_one(ca, clock):
-    """As after a new root has replaced it. Revocations are still possible, but nobody learns of them."""
+    """This happens after a new root has replaced it. Revocations still succeed, but are not published."""
     await revoke(ca)
     last, issued = await ca.raw("crl"), await ca.issue(ttl="100h")
     await ca.post("issuer/default", usage="read-only")
-    answer = await ca("update", "revoke", {"serial_number": issued["serial_number"]})
-    assert "its issuer cannot sign any" in answer.warnings[0]
+    response = await ca("update", "revoke", {"serial_number": issued["serial_number"]})
+    assert "its issuer cannot sign any" in response.warnings[0]
     clock.advance(73 * HOUR)
     assert await ca.raw("crl") == await ca.raw("issuer/default/crl/der") == last
     await ca.post("issuer/default", usage="read-only,crl-signing")
@@ -99,18 +101,18 @@ async def test_an_issuer_that_signs_no_more_crls_keeps_its_last_one(ca, clock):
 
 
 async def test_a_crl_is_kept_while_the_key_does_not_answer(ca, clock, monkeypatch, caplog):
-    """Such as one outside the server."""
-    kept, issued, asked = await ca.raw("crl"), await ca.issue(ttl="100h"), []
+    """For example, a key in an external KMS."""
+    kept, issued, key_requests = await ca.raw("crl"), await ca.issue(ttl="100h"), []
 
     async def fail(key):
-        asked.append(key)
+        key_requests.append(key)
         raise Unavailable("no answer")
 
     with monkeypatch.context() as patch:
         patch.setattr(ca.engine, "private_key", fail)
         clock.advance(71 * HOUR)
         assert {await ca.raw("crl") for _ in range(5)} == {kept}
-        assert len(asked) == 1, "each client has to wait for the key"
+        assert len(key_requests) == 1, "each client has to wait for the key"
         assert "cannot be renewed: no answer" in caplog.text
         await ca.post("revoke", serial_number=issued["serial_number"])
         with pytest.raises(Unavailable):
@@ -147,7 +149,7 @@ async def test_delta_crls_tell_what_changed_meanwhile(ca, clock):
     assert serials(delta) == {new}
     assert delta.extensions.get_extension_for_class(x509.DeltaCRLIndicator).value.crl_number == number(whole)
     assert number(delta) > number(whole)
-    clock.advance(60 * HOUR)  # twelve before the end
+    clock.advance(60 * HOUR)  # 12 hours before it expires
     assert serials(await crl(ca)) == {old, new}
     assert serials(await crl(ca, "crl/delta")) == set()
 
@@ -157,10 +159,10 @@ async def test_a_delta_crl_has_what_was_revoked_while_the_complete_one_was_built
     list_revoked, late = ca.engine._revoked, []
 
     async def slowly(storage, issuer):
-        found = await list_revoked(storage, issuer)
+        entries = await list_revoked(storage, issuer)
         late.append(await revoke(ca))
         clock.advance(5)
-        return found
+        return entries
 
     with monkeypatch.context() as patch:
         patch.setattr(ca.engine, "_revoked", slowly)
@@ -171,7 +173,7 @@ async def test_a_delta_crl_has_what_was_revoked_while_the_complete_one_was_built
 
 @pytest.fixture
 def old(clock):
-    """A CA outside the mount, whose certificates do not tell which key signed them."""
+    """Return a function that signs certificates with an external CA, without an authority key identifier."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Old")])
 
@@ -190,8 +192,8 @@ async def test_certificates_are_listed_although_one_with_a_weak_key_was_revoked(
     await ca.post("issuers/import/cert", pem_bundle=old(7))
     for number, weak in enumerate((rsa.generate_private_key(65537, 1024), dsa.generate_private_key(1024)), 8):
         await ca.post("revoke", certificate=old(number, weak.public_key()))
-    shown = (await ca("list", "certs/detailed")).data["key_info"]
-    assert [shown[each]["key_type"] for each in ("08", "09")] == ["rsa", "unknown"]
+    key_info = (await ca("list", "certs/detailed")).data["key_info"]
+    assert [key_info[serial]["key_type"] for serial in ("08", "09")] == ["rsa", "unknown"]
 
 
 async def test_certificates_that_do_not_tell_the_key_of_their_issuer_are_in_its_crl(pki, clock, old, monkeypatch):
@@ -200,12 +202,12 @@ async def test_certificates_that_do_not_tell_the_key_of_their_issuer_are_in_its_
     await pki.post("revoke", certificate=leaf)
     assert serials(await crl(pki)) == {8}
 
-    with monkeypatch.context() as earlier:  # as revocations were stored before
+    with monkeypatch.context() as earlier:  # store the revocation as older versions did
         earlier.setattr(issuance, "known_authority", lambda authorities, certificate, named: named)
-        began = (await pki.post("revoke", certificate=other))["revocation_time"]
+        revoked_at = (await pki.post("revoke", certificate=other))["revocation_time"]
     assert serials(await crl(pki)) == {8}
     clock.advance(5)
-    assert (await pki.post("revoke", certificate=other))["revocation_time"] == began
+    assert (await pki.post("revoke", certificate=other))["revocation_time"] == revoked_at
     assert serials(await crl(pki)) == {8, 9}
 
 
@@ -247,9 +249,9 @@ async def test_crls_of_several_clusters_become_one(ca):
     first, text = await revoke(ca), (await ca.get("issuer/default/crl"))["crl"]
     second, later = await revoke(ca), (await ca.get("issuer/default/crl"))["crl"]
     data = await ca.post("issuer/default/resign-crls", crls=[text, later], crl_number=99)
-    found = x509.load_pem_x509_crl(data["crl"].encode())
-    assert serials(found) == {first, second}
-    assert number(found) == 99
+    parsed_crl = x509.load_pem_x509_crl(data["crl"].encode())
+    assert serials(parsed_crl) == {first, second}
+    assert number(parsed_crl) == 99
     await ca.root(common_name="Other", issuer_name="other")
     with pytest.raises(InvalidRequest, match="CRL 1 was not signed by this issuer"):
         await ca.post("issuer/other/resign-crls", crls=text)

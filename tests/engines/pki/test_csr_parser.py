@@ -1,4 +1,4 @@
-"""Requests with each kind of key are read, unless they were changed after they were signed."""
+"""Tests that CSRs with every key type are parsed, and that tampering invalidates their signature."""
 
 from __future__ import annotations
 
@@ -15,9 +15,14 @@ from cryptography.hazmat.primitives.serialization import Encoding
 PSS = padding.PSS(padding.MGF1(hashes.SHA384()), 48)
 
 
-def request(key, hash_=None, **how) -> bytes:
+def request(key, hash_=None, **options) -> bytes:
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "app.example.com")])
-    return x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, hash_, **how).public_bytes(Encoding.DER)
+    return (
+        x509.CertificateSigningRequestBuilder()
+        .subject_name(name)
+        .sign(key, hash_, **options)
+        .public_bytes(Encoding.DER)
+    )
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +52,7 @@ def test_rsa(rsa_key, how):
 
 
 def test_the_version_that_older_clients_send(rsa_key):
-    """certbot of Ubuntu 22.04, for example."""
+    """For example, certbot on Ubuntu 22.04 sends this version."""
     csr = x509.load_der_x509_csr(request(rsa_key, hashes.SHA256()))
     signed = csr.tbs_certrequest_bytes.replace(b"\x02\x01\x00", b"\x02\x01\x02", 1)
     signature = rsa_key.sign(signed, padding.PKCS1v15(), hashes.SHA256())
@@ -55,18 +60,19 @@ def test_the_version_that_older_clients_send(rsa_key):
 
 
 def check(raw: bytes) -> None:
-    read = csr_parser.read(raw)
-    assert (read.names.common_name, read.is_signed()) == ("app.example.com", True)
+    """Assert that the CSR parses and verifies, and that a tampered copy does not verify."""
+    parsed = csr_parser.read(raw)
+    assert (parsed.names.common_name, parsed.is_signed()) == ("app.example.com", True)
     assert not csr_parser.read(raw.replace(b"app.example.com", b"abc.example.com")).is_signed()
 
 
 def test_names_that_are_no_uris():
-    """Many programs refuse a whole certificate because of one."""
+    """Many clients reject the whole certificate because of one invalid URI."""
     names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier("spiffe://example.com/a b")])
     csr = x509.CertificateSigningRequestBuilder(x509.Name([])).add_extension(names, False).sign(RSA, hashes.SHA256())
-    read = csr_parser.read(csr.public_bytes(Encoding.DER))
+    parsed = csr_parser.read(csr.public_bytes(Encoding.DER))
     with pytest.raises(InvalidRequest, match="not a valid URI"):
-        _ = read.names
+        _ = parsed.names
 
 
 def test_unknown_signature_algorithm():

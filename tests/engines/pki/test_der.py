@@ -1,4 +1,4 @@
-"""Names, dates and large CRLs that the builders of ``cryptography`` cannot produce alone."""
+"""Tests for names, dates and large CRLs that the builders of ``cryptography`` cannot produce on their own."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``issue``, ``sign`` and ``sign-verbatim``."""
+"""Tests for ``issue``, ``sign`` and ``sign-verbatim``."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def csr(*names, key=KEY, subject=SUBJECT, extensions=()):
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
-def names_of(found):
-    return found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+def names_of(cert):
+    return cert.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
 
 
 async def test_a_certificate_is_signed_by_the_root_and_has_its_key(ca):
@@ -87,22 +87,22 @@ async def test_forms_of_certificates(ca):
 
 
 async def test_the_request_of_cert_manager(ca):
-    """The fields that its Vault issuer sends, and those that it reads."""
+    """Send the fields that its Vault issuer sends, and check those that it reads."""
     names = x509.DNSName("leaf.example.com"), x509.UniformResourceIdentifier("spiffe://cluster.local/ns/a/sa/b")
     await ca.post("roles/cm", allow_any_name=True, key_type="any", allowed_uri_sans="spiffe://*", require_cn=False)
-    answer = await ca("update", "sign/cm", {
+    response = await ca("update", "sign/cm", {
         "csr": csr(*names), "common_name": "leaf.example.com", "alt_names": "leaf.example.com", "ip_sans": "",
         "uri_sans": "spiffe://cluster.local/ns/a/sa/b", "ttl": "2160h0m0s", "exclude_cn_from_sans": "true",
     })  # fmt: skip
-    leaf = certificate(answer.data)
+    leaf = certificate(response.data)
     assert leaf.public_key() == KEY.public_key()
     assert set(names_of(leaf)) == set(names)
     assert leaf.not_valid_after_utc.timestamp() == ca.clock.time() + 90 * 86400
-    assert answer.data["ca_chain"] == [answer.data["issuing_ca"]]
+    assert response.data["ca_chain"] == [response.data["issuing_ca"]]
 
 
 async def test_answers_say_which_key_has_signed(ca):
-    """So that clients find the issuer, also after a new one has come."""
+    """Clients need this to find the issuer, even after a new one is added."""
     data = await ca.issue()
     identifier = certificate(data).extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     assert data["authority_key_id"] == identifier.hex(":")
@@ -113,35 +113,35 @@ async def test_answers_say_which_key_has_signed(ca):
 
 
 async def test_a_request_is_signed_with_the_names_that_the_role_takes(ca):
-    asked = csr(x509.DNSName("san.example.com"))
+    request = csr(x509.DNSName("san.example.com"))
     await ca.post("roles/own", allow_any_name=True, key_type="any", use_csr_common_name=False, use_csr_sans=False)
-    data = await ca.post("sign/own", csr=asked, common_name="x.example.com", alt_names="y.example.com")
+    data = await ca.post("sign/own", csr=request, common_name="x.example.com", alt_names="y.example.com")
     assert names_of(certificate(data)).get_values_for_type(x509.DNSName) == ["x.example.com", "y.example.com"]
     await ca.post("roles/csr", allow_any_name=True, key_type="any", organization="Role Ltd")
-    answer = await ca("update", "sign/csr", csr=asked, common_name="x.example.com")
-    leaf = certificate(answer.data)
+    response = await ca("update", "sign/csr", csr=request, common_name="x.example.com")
+    leaf = certificate(response.data)
     assert names_of(leaf).get_values_for_type(x509.DNSName) == ["leaf.example.com", "san.example.com"]
     assert leaf.subject.rfc4514_string() == "CN=leaf.example.com,O=Role Ltd"
-    assert answer.warnings == [
+    assert response.warnings == [
         'the common_name field was provided but the role is set with "use_csr_common_name" set to true'
     ]
 
 
 async def test_names_that_a_request_lacks_come_from_the_call(ca):
-    asked = {"common_name": "a.example.com", "alt_names": "b.example.com"}
+    params = {"common_name": "a.example.com", "alt_names": "b.example.com"}
     for path in ("sign/any", "sign-verbatim"):
-        leaf = certificate(await ca.post(path, csr=csr(subject=x509.Name([])), **asked))
+        leaf = certificate(await ca.post(path, csr=csr(subject=x509.Name([])), **params))
         assert leaf.subject.rfc4514_string() == "CN=a.example.com"
         assert names_of(leaf).get_values_for_type(x509.DNSName) == ["a.example.com", "b.example.com"]
-    leaf = certificate(await ca.post("sign-verbatim", csr=csr(), **asked))
+    leaf = certificate(await ca.post("sign-verbatim", csr=csr(), **params))
     assert leaf.subject == SUBJECT
     assert names_of(leaf).get_values_for_type(x509.DNSName) == ["b.example.com"]
 
 
 async def test_a_name_in_a_request_that_no_program_would_understand_is_reported(ca):
-    answer = await ca("update", "sign/any", csr=csr(x509.DNSName("a b.example.com")))
-    assert names_of(certificate(answer.data)).get_values_for_type(x509.DNSName) == ["leaf.example.com"]
-    assert "'a b.example.com' was left out" in answer.warnings[0]
+    response = await ca("update", "sign/any", csr=csr(x509.DNSName("a b.example.com")))
+    assert names_of(certificate(response.data)).get_values_for_type(x509.DNSName) == ["leaf.example.com"]
+    assert "'a b.example.com' was left out" in response.warnings[0]
 
 
 async def test_a_role_that_ignores_the_names_of_a_request_never_takes_them(ca):
@@ -157,11 +157,11 @@ async def test_a_role_may_ignore_the_serial_number_of_a_request(ca):
     with pytest.raises(InvalidRequest, match="serial_number 7 not allowed"):
         await ca.post("sign/r", csr=csr(subject=subject))
     await ca("patch", "roles/r", serial_number_source="json")
-    found = [
+    subjects = [
         certificate(await ca.post("sign/r", csr=csr(subject=subject), serial_number=number)).subject
         for number in ("", "8")
     ]
-    assert [each.get_attributes_for_oid(NameOID.SERIAL_NUMBER) for each in found] == [
+    assert [name.get_attributes_for_oid(NameOID.SERIAL_NUMBER) for name in subjects] == [
         [],
         [x509.NameAttribute(NameOID.SERIAL_NUMBER, "8")],
     ]
@@ -171,20 +171,22 @@ async def test_a_role_may_ignore_the_serial_number_of_a_request(ca):
 
 async def test_a_certificate_is_found_by_the_serial_number_that_openssl_shows(ca):
     serial = (await ca.issue())["serial_number"]
-    shown = serial.replace(":", "").upper()
-    assert (await ca.get(f"cert/{shown}"))["certificate"]
-    await ca.post("revoke", serial_number=shown)
+    openssl_serial = serial.replace(":", "").upper()
+    assert (await ca.get(f"cert/{openssl_serial}"))["certificate"]
+    await ca.post("revoke", serial_number=openssl_serial)
     assert (await ca.get(f"cert/{serial}"))["revocation_time"]
 
 
 async def test_verbatim_keeps_what_the_request_says_but_not_that_it_is_an_authority(ca):
     usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING])
-    asked = csr(x509.DNSName("any.thing"), extensions=[usage, x509.BasicConstraints(True, None)])
-    answer = await ca("update", "sign-verbatim", csr=asked, ttl="1h")
-    leaf = certificate(answer.data)
+    request = csr(x509.DNSName("any.thing"), extensions=[usage, x509.BasicConstraints(True, None)])
+    response = await ca("update", "sign-verbatim", csr=request, ttl="1h")
+    leaf = certificate(response.data)
     assert leaf.subject == SUBJECT
     assert leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value == usage
-    assert answer.warnings == ["specified CSR contained a Basic Constraints extension that was ignored during issuance"]
+    assert response.warnings == [
+        "specified CSR contained a Basic Constraints extension that was ignored during issuance"
+    ]
     with pytest.raises(x509.ExtensionNotFound):
         leaf.extensions.get_extension_for_class(x509.BasicConstraints)
 
@@ -236,7 +238,7 @@ async def test_a_common_name_without_checks_does_not_become_a_host_that_the_role
 
 
 async def test_requests_with_a_repeated_extension_or_an_unknown_version_are_refused(ca):
-    twice = [x509.UnrecognizedExtension(x509.ObjectIdentifier(f"1.2.3.{each}"), b"\5\0") for each in (4, 5)]
+    twice = [x509.UnrecognizedExtension(x509.ObjectIdentifier(f"1.2.3.{arc}"), b"\5\0") for arc in (4, 5)]
     content = x509.load_pem_x509_csr(csr(extensions=twice).encode()).tbs_certrequest_bytes
     for old, new in ((raw_der.oid("1.2.3.5"), raw_der.oid("1.2.3.4")), (raw_der.integer(0), raw_der.integer(5))):
         changed = content.replace(old, new, 1)
@@ -248,17 +250,17 @@ async def test_requests_with_a_repeated_extension_or_an_unknown_version_are_refu
 
 
 async def test_settings_of_a_role_that_have_no_effect_are_reported(ca):
-    answer = await ca("update", "roles/r", {
+    response = await ca("update", "roles/r", {
         "allow_any_name": True, "key_type": "ec", "signature_bits": 2048, "ext_key_usage": "code signing,TLS",
         "key_usage": "Digital Signature,KeyUsageCRLSign,all",
     })  # fmt: skip
-    assert [each.partition(" is ")[0] for each in answer.warnings] == [
+    assert [warning.partition(" is ")[0] for warning in response.warnings] == [
         "key_usage 'all'", "ext_key_usage 'TLS'", "signature_bits 2048",
     ]  # fmt: skip
-    found = certificate(await ca.issue("r")).extensions
-    usage = found.get_extension_for_class(x509.KeyUsage).value
+    extensions = certificate(await ca.issue("r")).extensions
+    usage = extensions.get_extension_for_class(x509.KeyUsage).value
     assert (usage.digital_signature, usage.crl_sign, usage.key_encipherment) == (True, True, False)
-    assert ExtendedKeyUsageOID.CODE_SIGNING in found.get_extension_for_class(x509.ExtendedKeyUsage).value
+    assert ExtendedKeyUsageOID.CODE_SIGNING in extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     with pytest.raises(InvalidRequest, match="valid for everything"):
         await ca.post("roles/r", server_flag=False, client_flag=False, ext_key_usage="TLS")
 
@@ -296,7 +298,7 @@ async def test_other_requests_run_while_many_certificates_are_listed(ca):
 
 async def test_many_blocks_without_an_end_are_refused_at_once(ca):
     with pytest.raises(InvalidRequest, match="is missing"):
-        await ca.post("sign/any", csr="-----BEGIN A-----" * 60_000)  # would take an hour if each were searched for
+        await ca.post("sign/any", csr="-----BEGIN A-----" * 60_000)  # searching for each block's end would take an hour
 
 
 async def test_the_issuer_of_a_role_applies_to_verbatim_requests(ca):
@@ -307,14 +309,14 @@ async def test_the_issuer_of_a_role_applies_to_verbatim_requests(ca):
         ("issuer/other/sign-verbatim/any", "Other Root"),
     ):
         body = {} if path.startswith("issuer/") else {"issuer_ref": "other"}
-        found = certificate(await ca.post(path, csr=csr(), ttl="1h", **body))
-        assert found.issuer.rfc4514_string() == f"CN={issuer}", path
+        cert = certificate(await ca.post(path, csr=csr(), ttl="1h", **body))
+        assert cert.issuer.rfc4514_string() == f"CN={issuer}", path
 
 
 async def test_verbatim_certificates_have_no_policies_of_a_role(ca):
     await ca.post("roles/checked", allow_any_name=True, key_type="any", policy_identifiers="1.2.3.4")
     for path, expected in (("sign/checked", True), ("sign-verbatim/checked", False)):
-        kinds = [each.oid for each in certificate(await ca.post(path, csr=csr(), ttl="1h")).extensions]
+        kinds = [extension.oid for extension in certificate(await ca.post(path, csr=csr(), ttl="1h")).extensions]
         assert (x509.CertificatePolicies.oid in kinds) == expected, path
 
 

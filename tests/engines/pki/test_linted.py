@@ -1,4 +1,4 @@
-"""pkilint and openssl find nothing wrong with certificates, CRLs and OCSP answers of every kind."""
+"""Checks every kind of certificate, CRL and OCSP response with pkilint and openssl."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ KINDS = {
     "mldsa": {"key_type": "mldsa", "key_usage": "DigitalSignature"},
 }
 """By default, all have the same key usages, as in Vault. Not all of them suit each type of key (RFC 8813)."""
-# pkilint knows no wildcards (RFC 6125) and no schemes like spiffe.
+# pkilint does not support wildcards (RFC 6125) or schemes like spiffe.
 LEAVES = {
     "plain": {"common_name": "a.example.com"},
     "many names": {
@@ -50,7 +50,7 @@ URLS = {
 
 @pytest.fixture
 def lint(tmp_path, capsys):
-    """Fail with what pkilint says of something in DER."""
+    """Return a function that lints a DER document, and fails with pkilint's findings."""
 
     def check(main, der: bytes, *options: str) -> None:
         path = tmp_path / "linted"
@@ -64,7 +64,7 @@ def lint(tmp_path, capsys):
 
 @pytest.fixture
 def openssl(tmp_path):
-    """``openssl`` with some files beside it; what it says."""
+    """Return a function that writes the given files, runs ``openssl`` and returns its output."""
     if shutil.which("openssl") is None:
         pytest.skip("needs openssl")
 
@@ -72,19 +72,19 @@ def openssl(tmp_path):
         for name, content in files.items():
             (tmp_path / name).write_bytes(content if isinstance(content, bytes) else f"{content}\n".encode())
         command = ["openssl", *arguments]
-        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout + done.stderr
+        result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr
+        return result.stdout + result.stderr
 
     return partial(asyncio.to_thread, run)
 
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_nothing_is_wrong(pki, lint, openssl, kind):
-    # It takes seconds, in each process that collects the tests
+    # Imported here because it takes seconds, which every process that collects the tests would pay.
     from pkilint.bin import lint_crl, lint_ocsp_response, lint_pkix_cert
 
-    pki.clock.now = time.time()  # which is what openssl compares with
+    pki.clock.now = time.time()  # openssl uses the real time
     root = await pki.root(organization="Örg", country="DE", **KINDS[kind])
     await pki.post("config/urls", **URLS)
     csr = (await pki.post("intermediate/generate/internal", common_name="Int CA", **KINDS[kind]))["csr"]
@@ -99,7 +99,7 @@ async def test_nothing_is_wrong(pki, lint, openssl, kind):
     for names in LEAVES.values():
         leaf = await pki.issue("r", **names)
         await lint(lint_pkix_cert.main, certificate(leaf).public_bytes(Encoding.DER))
-        if kind != "mldsa":  # which openssl knows from 3.5 on
+        if kind != "mldsa":  # openssl supports ML-DSA only from 3.5 on
             await openssl("verify", "-x509_strict", "-CAfile", "root", "leaf",
                     root=root["certificate"], leaf=leaf["certificate"])  # fmt: skip
     await pki.post("revoke", serial_number=leaf["serial_number"])
@@ -107,10 +107,12 @@ async def test_nothing_is_wrong(pki, lint, openssl, kind):
         await lint(lint_crl.main, await pki.raw(path), "--type", "CRL", "--profile", "PKIX")
     issuer = certificate(root)
     request = ocsp.OCSPRequestBuilder().add_certificate(certificate(leaf), issuer, hashes.SHA1()).build()
-    answer = (await pki("read", f"ocsp/{base64.b64encode(request.public_bytes(Encoding.DER)).decode()}")).body
-    await lint(lint_ocsp_response.main, answer)
+    response = (await pki("read", f"ocsp/{base64.b64encode(request.public_bytes(Encoding.DER)).decode()}")).body
+    await lint(lint_ocsp_response.main, response)
     if kind != "mldsa":
         crl = ["crl", "-inform", "DER", "-in", "crl", "-CAfile", "root", "-noout"]
         assert "verify OK" in await openssl(*crl, crl=await pki.raw("crl"))
-        about = ["-issuer", "root", "-cert", "leaf", "-CAfile", "root"]
-        assert "leaf: revoked" in await openssl("ocsp", "-respin", "answer", "-no_nonce", *about, answer=answer)
+        ocsp_options = ["-issuer", "root", "-cert", "leaf", "-CAfile", "root"]
+        assert "leaf: revoked" in await openssl(
+            "ocsp", "-respin", "answer", "-no_nonce", *ocsp_options, answer=response
+        )

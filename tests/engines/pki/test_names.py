@@ -1,4 +1,4 @@
-"""Which names certificates can have, and which of them a role allows."""
+"""Tests for which names certificates can have, and which of them a role allows."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_email_addresses():
     ],
 )
 async def test_ip_addresses_are_found_by_clients_that_connect_to_them(ca, fields, addresses):
-    """Clients ignore addresses that are among the host names."""
+    """Clients ignore IP addresses that are encoded as DNS names."""
     issued = certificate(await ca.issue(**fields))
     named = issued.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert [*map(str, named.get_values_for_type(x509.IPAddress))] == addresses
@@ -125,14 +125,14 @@ def test_what_a_role_allows(case):
     fields, allowed, refused = ALLOWED[case]
     role = RoleFields(**{"allowed_domains": ["example.com"], **fields})
 
-    def ask(name):
+    def check_name(name):
         check(Names(name), role, role.allowed_domains, role.allowed_uri_sans, "token.example.org")
 
     for name in allowed.split():
-        ask(name)
+        check_name(name)
     for name in refused.split():
         with pytest.raises(InvalidRequest, match="not allowed by this role"):
-            ask(name)
+            check_name(name)
 
 
 @pytest.mark.parametrize(
@@ -177,28 +177,28 @@ def test_names_that_no_certificate_has(fields, problem):
 )
 async def test_names_that_programs_do_not_understand_are_reported(ca, fields, problem):
     await ca.post("roles/any", allow_any_name=True, key_type="ec", allowed_uri_sans="*")
-    answer = await ca("update", "issue/any", common_name="a.example.com", **fields)
-    named = certificate(answer.data).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    response = await ca("update", "issue/any", common_name="a.example.com", **fields)
+    named = certificate(response.data).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert named.get_values_for_type(x509.DNSName) == ["a.example.com"]
-    (warning,) = answer.warnings
+    (warning,) = response.warnings
     assert problem in warning
 
 
 async def test_a_certificate_without_any_name(ca):
     await ca.post("roles/any", allow_any_name=True, key_type="ec", require_cn=False)
-    answer = await ca("update", "issue/any", ttl="1h")
-    assert not certificate(answer.data).subject
-    assert "has no subject" in answer.warnings[0]
+    response = await ca("update", "issue/any", ttl="1h")
+    assert not certificate(response.data).subject
+    assert "has no subject" in response.warnings[0]
 
 
 async def test_a_long_common_name(ca):
-    """It has 64 characters, not bytes, also in the name of an issuer."""
+    """The limit is 64 characters, not bytes, including in an issuer's name."""
     name = "Zertifizierungsstelle für Ämter, Behörden und Körperschaften".ljust(64, "ß")
     await ca.root(common_name=name, issuer_name="long")
     await ca.post("roles/any", allow_any_name=True, key_type="ec", cn_validations="disabled", issuer_ref="long")
-    answer = await ca("update", "issue/any", common_name=name)
-    assert certificate(answer.data).subject == certificate(answer.data).issuer
-    assert not answer.warnings
+    response = await ca("update", "issue/any", common_name=name)
+    assert certificate(response.data).subject == certificate(response.data).issuer
+    assert not response.warnings
     longer = await ca("update", "issue/any", common_name=name + "ß")
     assert certificate(longer.data).subject.rfc4514_string() == f"CN={name.replace(',', chr(92) + ',')}ß"
     assert "has 65 characters, but may have only 64" in longer.warnings[0]
@@ -208,12 +208,12 @@ async def test_a_long_common_name(ca):
 
 async def test_a_long_host_name_is_only_an_alternative_name(ca):
     name = ".".join(["x" * 30] * 3) + ".example.com"
-    answer = await ca("update", "issue/any", common_name=name)
-    found = certificate(answer.data)
-    assert not found.subject
-    named = found.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    response = await ca("update", "issue/any", common_name=name)
+    cert = certificate(response.data)
+    assert not cert.subject
+    named = cert.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     assert (named.critical, named.value.get_values_for_type(x509.DNSName)) == (True, [name])
-    assert "has 104 characters" in answer.warnings[0]
+    assert "has 104 characters" in response.warnings[0]
 
 
 @pytest.mark.parametrize(
@@ -228,18 +228,22 @@ async def test_a_long_host_name_is_only_an_alternative_name(ca):
 )
 async def test_parts_of_subjects_that_some_programs_refuse_are_reported(ca, field, value, problem):
     for path, body in (("roles/r", {}), ("root/generate/internal", {"common_name": "x", "key_type": "ec"})):
-        answer = await ca("update", path, {**body, field: value})
-        assert [problem in each for each in answer.warnings].count(True) == 1
+        response = await ca("update", path, {**body, field: value})
+        assert [problem in warning for warning in response.warnings].count(True) == 1
         assert not [
-            each for each in (await ca("update", path, {**body, field: "DE"})).warnings if "Some programs" in each
+            warning
+            for warning in (await ca("update", path, {**body, field: "DE"})).warnings
+            if "Some programs" in warning
         ]
     await ca("patch", "roles/r", allow_any_name=True)
-    (part,) = [each for each in certificate(await ca.issue("r")).subject if each.oid != x509.NameOID.COMMON_NAME]
+    (part,) = [
+        attribute for attribute in certificate(await ca.issue("r")).subject if attribute.oid != x509.NameOID.COMMON_NAME
+    ]
     assert part.value == "DE"
 
 
 async def test_the_parts_of_a_subject_have_the_order_of_vault(ca):
-    """Salt compares them, and would get a new certificate at every run."""
+    """Salt compares them, and would otherwise request a new certificate on every run."""
     parts = {
         "ou": "a,b", "organization": "O", "postal_code": "1", "street_address": "S", "locality": "L", "province": "P",
         "country": "DE", "serial_number": "A_1",
@@ -254,11 +258,15 @@ async def test_the_parts_of_a_subject_have_the_order_of_vault(ca):
 
 
 async def test_the_name_of_an_authority_that_looks_like_a_host(ca):
-    """As in Vault, it is an alternative name too, unless clients would then refuse the whole chain."""
+    """As in Vault, it also becomes a SAN, unless clients would then reject the whole chain."""
 
     def hosts(data):
-        found = [each.value for each in certificate(data).extensions if each.oid == x509.SubjectAlternativeName.oid]
-        return [name for each in found for name in each.get_values_for_type(x509.DNSName)]
+        san_extensions = [
+            extension.value
+            for extension in certificate(data).extensions
+            if extension.oid == x509.SubjectAlternativeName.oid
+        ]
+        return [name for sans in san_extensions for name in sans.get_values_for_type(x509.DNSName)]
 
     limits = {"permitted_dns_domains": "example.com", "issuer_name": "limited"}
     assert hosts(await ca.root(common_name="ca.example.org", **limits)) == ["ca.example.org"]

@@ -1,4 +1,4 @@
-"""``ocsp``."""
+"""Tests for the OCSP responder."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ def question(leaf, issuer, algorithm=None, nonce=b""):
 
 
 async def ask(pki, body, status=200):
-    """By GET, which needs no body."""
-    answer = await pki("read", f"ocsp/{base64.b64encode(body).decode()}")
-    assert answer.status in (0, status)
-    return ocsp.load_der_ocsp_response(answer.body)
+    """Send an OCSP request with GET, and return the parsed response."""
+    response = await pki("read", f"ocsp/{base64.b64encode(body).decode()}")
+    assert response.status in (0, status)
+    return ocsp.load_der_ocsp_response(response.body)
 
 
 @pytest.mark.parametrize("kind", ["rsa", "ec", "ed25519", "mldsa"])
@@ -39,39 +39,39 @@ async def test_a_certificate_is_good_until_it_is_revoked(pki, clock, kind, algor
     data = await pki.issue()
     body = question(certificate(data), root, algorithm)
     for _ in range(2):
-        found = await ask(pki, body)
-        assert found.certificate_status == ocsp.OCSPCertStatus.GOOD
-        assert found.next_update_utc.timestamp() == clock.time() + 12 * 3600
+        ocsp_response = await ask(pki, body)
+        assert ocsp_response.certificate_status == ocsp.OCSPCertStatus.GOOD
+        assert ocsp_response.next_update_utc.timestamp() == clock.time() + 12 * 3600
     clock.advance(5)
     await pki.post("revoke", serial_number=data["serial_number"])
-    found = await ask(pki, body)
-    assert found.certificate_status == ocsp.OCSPCertStatus.REVOKED
-    assert found.revocation_time_utc.timestamp() == clock.time()
-    assert found.serial_number == certificate(data).serial_number
+    ocsp_response = await ask(pki, body)
+    assert ocsp_response.certificate_status == ocsp.OCSPCertStatus.REVOKED
+    assert ocsp_response.revocation_time_utc.timestamp() == clock.time()
+    assert ocsp_response.serial_number == certificate(data).serial_number
 
 
 async def test_a_nonce_comes_back(ca):
     data = await ca.issue()
     leaf, root = certificate(data), certificate(data["issuing_ca"])
     for nonce in (b"first", b"second"):
-        found = await ask(ca, question(leaf, root, nonce=nonce))
-        assert found.extensions.get_extension_for_class(OCSPNonce).value.nonce == nonce
+        ocsp_response = await ask(ca, question(leaf, root, nonce=nonce))
+        assert ocsp_response.extensions.get_extension_for_class(OCSPNonce).value.nonce == nonce
 
 
 async def test_certificates_of_others_are_unknown(ca):
     other = certificate(await ca.root(common_name="Other"))
     stranger = question(other, other)
     ids = (await ca("list", "issuers")).data["key_info"]
-    (id_,) = [id_ for id_, each in ids.items() if not each["is_default"]]
+    (id_,) = [id_ for id_, info in ids.items() if not info["is_default"]]
     await ca("delete", f"issuer/{id_}")
     assert (await ask(ca, stranger)).certificate_status == ocsp.OCSPCertStatus.UNKNOWN
 
 
 async def test_what_is_no_request(ca):
     for path in ("ocsp/", "ocsp/x", "ocsp/AAAA"):
-        answer = await ca("read", path)
-        assert answer.status == 400
-        assert ocsp.load_der_ocsp_response(answer.body).response_status == MALFORMED
+        response = await ca("read", path)
+        assert response.status == 400
+        assert ocsp.load_der_ocsp_response(response.body).response_status == MALFORMED
 
 
 async def test_requests_that_are_too_long_or_have_a_negative_serial_number(ca):
@@ -96,8 +96,8 @@ async def test_a_serial_number_that_another_issuer_revoked_is_good(ca):
     builder = ocsp.OCSPRequestBuilder().add_certificate_by_hash(
         name.finalize(), key, certificate(data).serial_number, hashes.SHA1()
     )
-    found = await ask(ca, builder.build().public_bytes(Encoding.DER))
-    assert found.certificate_status == ocsp.OCSPCertStatus.GOOD
+    ocsp_response = await ask(ca, builder.build().public_bytes(Encoding.DER))
+    assert ocsp_response.certificate_status == ocsp.OCSPCertStatus.GOOD
 
 
 async def test_it_can_be_turned_off(ca):

@@ -1,4 +1,4 @@
-"""Certificates, signing requests and keys with errors in them."""
+"""Tests for malformed certificates, CSRs and keys."""
 
 from __future__ import annotations
 
@@ -82,9 +82,11 @@ async def test_a_certificate_that_openssl_trusts_is_imported(ca, mount):
 
 async def test_the_reason_is_named_if_a_subject_has_an_old_encoding(ca):
     now = datetime.now(UTC)
-    made = x509.CertificateBuilder(NAME, NAME, KEY.public_key(), 7, now, now + timedelta(9)).add_extension(*AUTHORITY)
+    builder = x509.CertificateBuilder(NAME, NAME, KEY.public_key(), 7, now, now + timedelta(9)).add_extension(
+        *AUTHORITY
+    )
     text = signed(
-        "CERTIFICATE", made.sign(KEY, hashes.SHA256()).tbs_certificate_bytes, b"\x0c\x0da.ex", b"\x14\x0dM\xfcll"
+        "CERTIFICATE", builder.sign(KEY, hashes.SHA256()).tbs_certificate_bytes, b"\x0c\x0da.ex", b"\x14\x0dM\xfcll"
     )
     with pytest.raises(InvalidRequest, match="unsupported encoding, such as the T61String"):
         await ca.post("issuers/import/cert", pem_bundle=text)
@@ -95,9 +97,9 @@ async def test_an_rsa_key_whose_numbers_do_not_belong_together(ca):
     other = rsa.RSAPrivateNumbers(
         good.p, good.q, good.d + 2, good.dmp1, good.dmq1, good.iqmp, good.public_numbers
     ).private_key(unsafe_skip_rsa_key_validation=True)  # fmt: skip
-    for numbers, fits in ((good.private_key(), True), (other, False)):
+    for numbers, is_valid in ((good.private_key(), True), (other, False)):
         text = numbers.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-        if fits:
+        if is_valid:
             assert (await ca.post("keys/import", pem_bundle=text))["key_type"] == "rsa"
         else:
             with pytest.raises(InvalidRequest, match="numbers do not belong together"):

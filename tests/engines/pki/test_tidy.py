@@ -1,4 +1,4 @@
-"""``tidy`` and its kin."""
+"""Tests for ``tidy``, auto-tidy and their status."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ DAY = 86400
 
 
 async def done(pki):
+    """Wait for the running tidy operation, and return its status."""
     await asyncio.gather(*(task for task in asyncio.all_tasks() if task.get_name().startswith("tidy ")))
     return await pki.get("tidy-status")
 
@@ -31,9 +32,9 @@ async def test_what_has_ended_goes_after_the_safety_buffer(ca, clock):
     assert (await done(ca))["cert_store_deleted_count"] == 0
     await ca("update", "tidy", tidy_cert_store=True, safety_buffer="1h")
     assert (await done(ca))["cert_store_deleted_count"] == 1
-    left = await serials(ca)
-    assert short not in left
-    assert long in left
+    remaining = await serials(ca)
+    assert short not in remaining
+    assert long in remaining
 
 
 async def test_revoked_certificates_leave_the_crl_when_they_have_ended(ca, clock):
@@ -84,13 +85,14 @@ async def test_expired_issuers_go_and_the_default_one_stays(ca, clock):
     clock.advance(400 * DAY)
     await ca("update", "tidy", tidy_expired_issuers=True)
     await done(ca)
-    (left,) = (await ca("list", "issuers")).data["key_info"].values()
-    assert left["is_default"]
+    (remaining,) = (await ca("list", "issuers")).data["key_info"].values()
+    assert remaining["is_default"]
     raw = await ca.view.get("authorities")
     clock.advance(DAY)
     await ca("update", "tidy", tidy_expired_issuers=True)
     await done(ca)
-    assert await ca.view.get("authorities") == raw  # with the time of a change, clients would download everything again
+    # a new modification time would make clients download everything again
+    assert await ca.view.get("authorities") == raw
 
 
 async def test_it_tidies_by_itself(ca, clock):
@@ -146,7 +148,7 @@ async def test_certificates_are_counted_for_the_metrics(ca):
         "config/auto-tidy", maintain_stored_certificate_counts=True, publish_stored_certificate_count_metrics=True
     )
     ca.engine.context.uuid = "u"
-    assert {each.key.name: each.value for each in await ca.engine.usage(ca.view)} == {
+    assert {metric.key.name: metric.value for metric in await ca.engine.usage(ca.view)} == {
         "secrets.pki.u.total_certificates_stored": 2, "secrets.pki.u.total_revoked_certificates_stored": 1,
     }  # fmt: skip
 

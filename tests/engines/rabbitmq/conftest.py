@@ -1,4 +1,4 @@
-"""A server in this process with the rabbitmq engine, and a real RabbitMQ."""
+"""Fixtures for an in-process server with the rabbitmq engine, and for a real RabbitMQ."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ _numbers = itertools.count()
 
 
 class Broker:
-    """What tests do with both. ``root``: a user of RabbitMQ with the right to create others."""
+    """Test harness for the mounted engine and RabbitMQ. ``root`` is a RabbitMQ user that may create users."""
 
     def __init__(self, server: Server, node: RabbitMq) -> None:
         self.server, self.node, self.root = server, node, f"admin{next(_numbers)}"
         self.settings = {"connection_uri": node.uri, "username": self.root, "password": PASSWORD}
 
-    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **more: Any) -> Any:
-        response = await self.server.call(op, f"rabbitmq/{path}", {**(data or {}), **more})
+    async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Any:
+        response = await self.server.call(op, f"rabbitmq/{path}", {**(data or {}), **fields})
         return response.data
 
     async def ask(self, method: str, path: str, body: Any = None) -> Any:
-        """Send a request to RabbitMQ itself."""
+        """Send a request directly to RabbitMQ's management API."""
         return await asyncio.to_thread(self.node, method, path, body)
 
     async def login(self, user: dict[str, str]) -> bool:
@@ -37,7 +37,7 @@ class Broker:
         return await asyncio.to_thread(self.node.users)
 
     async def settled(self) -> None:
-        """Return when nothing has to be recovered any more."""
+        """Wait until no intents are left to recover."""
         async with asyncio.timeout(120):
             while [key for key in await self.server.plain() if "sys/intent/" in key]:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
@@ -45,11 +45,11 @@ class Broker:
 
 @pytest.fixture
 async def broker(rabbitmq: RabbitMq) -> AsyncIterator[Broker]:
-    found = Broker(await Server().start(("rabbitmq",)), rabbitmq)
-    await asyncio.to_thread(rabbitmq.admin, found.root)
-    await found("update", "config/connection", found.settings)
-    await found("update", "roles/web", tags="management", vhosts={"/": {"read": ".*"}})
-    yield found
+    harness = Broker(await Server().start(("rabbitmq",)), rabbitmq)
+    await asyncio.to_thread(rabbitmq.admin, harness.root)
+    await harness("update", "config/connection", harness.settings)
+    await harness("update", "roles/web", tags="management", vhosts={"/": {"read": ".*"}})
+    yield harness
     with contextlib.suppress(Exception):
-        await found.server.call("update", "sys/leases/revoke-prefix/rabbitmq", {"sync": True})
-        await found.server.seal()
+        await harness.server.call("update", "sys/leases/revoke-prefix/rabbitmq", {"sync": True})
+        await harness.server.seal()

@@ -1,4 +1,4 @@
-"""The connection to RabbitMQ, and what becomes of its password."""
+"""Tests for the connection to RabbitMQ, and for how its password is handled."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def test_passwords_follow_a_policy(broker):
 
 
 async def test_a_missing_password_policy_is_named(broker):
-    """Clients do not show the message of an answer with the status 404."""
+    """The status must not be 404, because clients do not show the message of such a response."""
     await broker("update", "config/connection", password_policy="short")
     with pytest.raises(InvalidRequest, match="there is no password policy 'short'"):
         await broker("read", "creds/web")

@@ -1,4 +1,4 @@
-"""Users of a real RabbitMQ that live as long as their leases."""
+"""Tests for dynamic credentials, against a real RabbitMQ."""
 
 from __future__ import annotations
 
@@ -14,22 +14,27 @@ async def test_a_user_has_the_rights_of_its_role(broker):
     await broker("update", "roles/shop", tags="management, monitoring",
                  vhosts='{"/": {"configure": "", "write": "shop.*", "read": ".*"}}',
                  vhost_topics='{"/": {"amq.topic": {"write": "^orders", "read": ".*"}}}')  # fmt: skip
-    answer = await broker.server.call("read", "rabbitmq/creds/shop")
-    assert answer.data["username"].startswith("root-")
-    assert await broker.login(answer.data)
-    user = quote(answer.data["username"], safe="")
+    response = await broker.server.call("read", "rabbitmq/creds/shop")
+    assert response.data["username"].startswith("root-")
+    assert await broker.login(response.data)
+    user = quote(response.data["username"], safe="")
     assert (await broker.ask("GET", f"users/{user}"))["tags"] == ["management", "monitoring"]
-    (rights,) = await broker.ask("GET", f"users/{user}/permissions")
-    assert (rights["vhost"], rights["configure"], rights["write"], rights["read"]) == ("/", "", "shop.*", ".*")
+    (permissions,) = await broker.ask("GET", f"users/{user}/permissions")
+    assert (permissions["vhost"], permissions["configure"], permissions["write"], permissions["read"]) == (
+        "/",
+        "",
+        "shop.*",
+        ".*",
+    )
     (topics,) = await broker.ask("GET", f"users/{user}/topic-permissions")
     assert (topics["exchange"], topics["write"], topics["read"]) == ("amq.topic", "^orders", ".*")
 
 
 async def test_a_user_ends_with_its_lease(broker):
     await broker("update", "config/lease", ttl="1h", max_ttl="3h")
-    answer = await broker.server.call("read", "rabbitmq/creds/web")
-    lease = {"lease_id": answer.lease_id}
-    assert answer.lease_duration == 3600
+    response = await broker.server.call("read", "rabbitmq/creds/web")
+    lease = {"lease_id": response.lease_id}
+    assert response.lease_duration == 3600
     await broker("update", "config/lease", ttl="2h", max_ttl="3h")
     assert (await broker.server.call("update", "sys/leases/renew", lease)).lease_duration == 7200
     await broker("delete", "roles/web")
@@ -37,20 +42,20 @@ async def test_a_user_ends_with_its_lease(broker):
         await broker.server.call("update", "sys/leases/renew", lease)
     broker.server.clock.advance(7199)
     await broker.server.reap()
-    assert await broker.login(answer.data)
+    assert await broker.login(response.data)
     broker.server.clock.advance(2)
     await broker.server.reap()
-    assert not await broker.login(answer.data)
+    assert not await broker.login(response.data)
 
 
 async def test_names_are_no_paths(broker):
     name = f"../users/{broker.root}?x#é%2F"
     await broker("update", "config/connection", username_template=name + "{{random 9}}")
-    answer = await broker.server.call("read", "rabbitmq/creds/web")
-    assert answer.data["username"].startswith(name)
-    assert answer.data["username"] in await broker.users()
-    await broker.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
-    assert not await broker.login(answer.data)
+    response = await broker.server.call("read", "rabbitmq/creds/web")
+    assert response.data["username"].startswith(name)
+    assert response.data["username"] in await broker.users()
+    await broker.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert not await broker.login(response.data)
     assert await broker.login(broker.settings)
 
 
@@ -65,10 +70,10 @@ async def test_an_existing_user_is_neither_taken_nor_removed(broker):
 async def test_two_requests_for_the_same_name(broker):
     """Only one gets the user, and the other one leaves it alone."""
     await broker("update", "config/connection", username_template=f"same-{broker.root}")
-    answers = await asyncio.gather(*(broker("read", "creds/web") for _ in range(2)), return_exceptions=True)
-    (made,) = (each for each in answers if not isinstance(each, Exception))
+    results = await asyncio.gather(*(broker("read", "creds/web") for _ in range(2)), return_exceptions=True)
+    (creds,) = (result for result in results if not isinstance(result, Exception))
     await broker.settled()
-    assert await broker.login(made)
+    assert await broker.login(creds)
 
 
 async def test_an_unknown_virtual_host_leaves_nobody_behind(broker):
@@ -81,28 +86,30 @@ async def test_an_unknown_virtual_host_leaves_nobody_behind(broker):
 
 
 async def test_a_user_that_is_gone_counts_as_removed(broker):
-    answer = await broker.server.call("read", "rabbitmq/creds/web")
-    await broker.ask("DELETE", f"users/{answer.data['username']}")
-    await broker.server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+    response = await broker.server.call("read", "rabbitmq/creds/web")
+    await broker.ask("DELETE", f"users/{response.data['username']}")
+    await broker.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
 
 
 async def test_a_user_remains_known_while_rabbitmq_is_away(broker):
-    """A proxy without RabbitMQ behind it says that there is no such user."""
-    answer = await broker.server.call("read", "rabbitmq/creds/web")
-    lease = {"lease_id": answer.lease_id, "sync": True}
-    for away in (f"http://{NOWHERE}", f"{broker.node.uri}/api"):
-        await broker("update", "config/connection", broker.settings | {"connection_uri": away}, verify_connection=False)
+    """A proxy with no RabbitMQ behind it also returns 404, which must not count as a deleted user."""
+    response = await broker.server.call("read", "rabbitmq/creds/web")
+    lease = {"lease_id": response.lease_id, "sync": True}
+    for wrong_uri in (f"http://{NOWHERE}", f"{broker.node.uri}/api"):
+        await broker(
+            "update", "config/connection", broker.settings | {"connection_uri": wrong_uri}, verify_connection=False
+        )
         with pytest.raises(CaveauError, match="RabbitMQ"):
             await broker.server.call("update", "sys/leases/revoke", lease)
     await broker("update", "config/connection", broker.settings)
     await broker.server.call("update", "sys/leases/revoke", lease)
-    assert not await broker.login(answer.data)
+    assert not await broker.login(response.data)
 
 
 async def test_the_mount_can_be_removed_without_rabbitmq(broker):
     name = (await broker("read", "creds/web"))["username"]
-    gone = broker.settings | {"connection_uri": f"http://{NOWHERE}", "verify_connection": False}
-    await broker("update", "config/connection", gone)
+    unreachable = broker.settings | {"connection_uri": f"http://{NOWHERE}", "verify_connection": False}
+    await broker("update", "config/connection", unreachable)
     await broker.server.call("update", "sys/leases/revoke-force/rabbitmq")
     await broker.server.call("delete", "sys/mounts/rabbitmq")
     assert "rabbitmq/" not in (await broker.server.call("read", "sys/mounts")).data

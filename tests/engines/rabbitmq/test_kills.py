@@ -1,4 +1,4 @@
-"""Caveau is killed while it creates many users. None may remain in RabbitMQ that nobody removes."""
+"""Kills Caveau while it creates many users. After a restart, no orphaned users may remain in RabbitMQ."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import time
 import pytest
 from caveau.tests.killing import Caveau, give_back, killed_amid
 
-pytestmark = pytest.mark.long  # those of databases and directories show in every run what all engines share
+pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 
 COUNT = int(os.environ.get("CAVEAU_KILLED_USERS", "200"))
-"""How many users are requested at once."""
+"""The number of users to request concurrently."""
 
 
 def test_no_user_is_left(rabbitmq, tmp_path):
@@ -23,15 +23,15 @@ def test_no_user_is_left(rabbitmq, tmp_path):
         caveau("POST", "rabbitmq/config/connection", **settings)
         caveau("POST", "rabbitmq/roles/web", vhosts='{"/": {"read": ".*"}}')
         began = time.monotonic()
-        answered = killed_amid(caveau, "rabbitmq/creds/web", COUNT)
+        responses = killed_amid(caveau, "rabbitmq/creds/web", COUNT)
         killed = time.monotonic()
     created = len(rabbitmq.users()) - len(before)
-    assert created > len(answered)  # else nothing was left unfinished
+    assert created > len(responses)  # otherwise the kill interrupted nothing
     with caveau.run():
         started = time.monotonic()
         unfinished = len(caveau.names("sys/intents"))
-        lost = give_back(caveau, "rabbitmq/creds/web", answered)
+        lost = give_back(caveau, "rabbitmq/creds/web", responses)
         ended = time.monotonic()
-    print(f"\n{COUNT} requested, {len(answered)} answered in {killed - began:.1f} s, {created} users; after the start"
+    print(f"\n{COUNT} requested, {len(responses)} answered in {killed - began:.1f} s, {created} users; after the start"
           f" {unfinished} unfinished and {lost} lost answers, all removed in {ended - started:.1f} s")  # fmt: skip
     assert rabbitmq.users() == before

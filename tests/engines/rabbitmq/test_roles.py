@@ -1,4 +1,4 @@
-"""Roles as clients write them."""
+"""Tests for the role formats that clients send."""
 
 from __future__ import annotations
 

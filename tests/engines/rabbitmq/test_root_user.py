@@ -1,4 +1,4 @@
-"""The root password changes, and whatever fails on the way, the connection keeps working."""
+"""Tests for root password rotation. The connection must keep working whichever step fails."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_the_password_changes_on_schedule(broker):
 
 @pytest.mark.parametrize("done", [False, True])
 async def test_an_interrupted_change_is_completed(broker, monkeypatch, done):
-    """RabbitMQ has the new password already, or not yet."""
+    """``done`` is whether RabbitMQ has already applied the new password."""
     real = Management.change_password
 
     async def interrupted(self, *arguments):
@@ -45,7 +45,7 @@ async def test_an_interrupted_change_is_completed(broker, monkeypatch, done):
     monkeypatch.setattr(Management, "change_password", interrupted)
     with pytest.raises(InvalidRequest, match="interrupted"):
         await broker("update", "rotate-root")
-    assert await broker.login(await broker("read", "creds/web"))  # meanwhile
+    assert await broker.login(await broker("read", "creds/web"))  # before the recovery has finished
     await broker.settled()
     assert not await broker.login(broker.settings)
     assert await broker.login(await broker("read", "creds/web"))
@@ -54,8 +54,8 @@ async def test_an_interrupted_change_is_completed(broker, monkeypatch, done):
 async def test_changes_and_users_at_the_same_time(broker):
     changes = [broker("update", "rotate-root") for _ in range(3)]
     users = [broker("read", "creds/web") for _ in range(12)]
-    assert not [each for each in await asyncio.gather(*changes, *users, return_exceptions=True) if
-                isinstance(each, CaveauError)]  # fmt: skip
+    assert not [result for result in await asyncio.gather(*changes, *users, return_exceptions=True) if
+                isinstance(result, CaveauError)]  # fmt: skip
     await broker.settled()
     assert await broker.login(await broker("read", "creds/web"))
 

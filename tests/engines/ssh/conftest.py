@@ -1,4 +1,4 @@
-"""A mount of the ssh engine with an issuer, and keys of users."""
+"""Fixtures for an ssh mount with an issuer, and public keys of users."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 
 def line(key) -> str:
-    """The content of the ``.pub`` file of a private key."""
+    """Return the content of the ``.pub`` file for a private key."""
     return key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode() + " ann@example.com\n"
 
 
@@ -21,7 +21,9 @@ RSA = line(rsa_keys.RSA)
 
 
 class System:
-    """``values`` are those of identity templates, such as ``{"name": "ann"}`` for ``{{name}}``."""
+    """A fake of the server's services. ``values`` fills identity templates, e.g. ``{"name": "ann"}`` for
+    ``{{name}}``.
+    """
 
     def __init__(self):
         self.values = {}
@@ -46,15 +48,15 @@ class Mounted:
     def __getattr__(self, name):
         return getattr(self.mount, name)
 
-    async def __call__(self, *args, **more):
-        return await self.mount(*args, **more)
+    async def __call__(self, *args, **kwargs):
+        return await self.mount(*args, **kwargs)
 
     async def role(self, **fields):
-        """Write the role ``r``, for certificates of users unless ``fields`` say otherwise."""
+        """Write the role ``r``, which issues user certificates unless ``fields`` override that."""
         await self("update", "roles/r", {"key_type": "ca", "allow_user_certificates": True, **fields})
 
     async def sign(self, key=ED25519, **fields):
-        """The certificate that the role ``r`` issues, as ``cryptography`` reads it."""
+        """Sign ``key`` with the role ``r``, and return the parsed and verified certificate."""
         signed = (await self("update", "sign/r", {"public_key": key, **fields})).data["signed_key"]
         certificate = load_ssh_public_identity(signed.encode())
         certificate.verify_cert_signature()
@@ -63,6 +65,6 @@ class Mounted:
 
 @pytest.fixture
 def ssh(mount):
-    made = Mounted(mount(Ssh))
-    asyncio.run(made("update", "config/ca", key_type="ed25519"))
-    return made
+    harness = Mounted(mount(Ssh))
+    asyncio.run(harness("update", "config/ca", key_type="ed25519"))
+    return harness

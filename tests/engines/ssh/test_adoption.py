@@ -1,4 +1,4 @@
-"""Issuers, roles and one-time passwords of Vault and OpenBao are taken over."""
+"""Tests for migrating issuers, roles and one-time passwords from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ def key() -> Ed25519PrivateKey:
 
 
 async def test_an_authority_of_vault_signs(server, key):
-    authority = {
+    ca_entries = {
         "config/ca_private_key": {"key": private_text(key)}, "config/ca_public_key": {"key": public_text(key)},
     }  # fmt: skip
-    entries = {**authority, "roles/admins": CA, "roles/newer": {**CA, "allowed_moons": "io"}}
+    entries = {**ca_entries, "roles/admins": CA, "roles/newer": {**CA, "allowed_moons": "io"}}
     report = await adopt_mount(server, "ssh", entries, server_version="1.13.2")
-    assert [each.path for each in report.left] == ["ssh/roles/newer"]
+    assert [item.path for item in report.left] == ["ssh/roles/newer"]
     assert (await server.call("list", "ssh/roles")).data["keys"] == ["admins"]
     assert (await server.call("read", "ssh/public_key")).body.decode() == public_text(key)
     role = (await server.call("read", "ssh/roles/admins")).data
@@ -45,10 +45,14 @@ async def test_several_issuers_of_openbao(server, key):
     other = Ed25519PrivateKey.generate()
     issuers = {
         f"config/issuer/{id_}": {
-            "id": id_, "name": name, "public_key": public_text(each), "private_key": private_text(each), "version": 1,
+            "id": id_,
+            "name": name,
+            "public_key": public_text(private_key),
+            "private_key": private_text(private_key),
+            "version": 1,
         }
-        for id_, name, each in (("one", "", key), ("two", "other", other))
-    }  # fmt: skip
+        for id_, name, private_key in (("one", "", key), ("two", "other", other))
+    }
     await adopt_mount(server, "ssh", {**issuers, "config/issuers": {"default": "two"}})
     assert (await server.call("read", "ssh/public_key")).body.decode() == public_text(other)
     assert (await server.call("read", "ssh/issuer/one")).data["public_key"] == public_text(key)
@@ -63,8 +67,8 @@ async def test_one_time_passwords(server):
     report = await adopt_mount(server, "ssh", {**entries, **stored("first"), **stored("second")})
     assert not report.left
     assert (await server.call("read", "ssh/config/zeroaddress")).data == {"roles": ["machines"]}
-    found = await server.call("update", "ssh/verify", {"otp": "first"}, token="")
-    assert found.data == {"username": "ubuntu", "ip": "10.1.2.3", "role_name": "machines"}
+    response = await server.call("update", "ssh/verify", {"otp": "first"}, token="")
+    assert response.data == {"username": "ubuntu", "ip": "10.1.2.3", "role_name": "machines"}
     with pytest.raises(InvalidRequest, match="OTP not found"):
         await server.call("update", "ssh/verify", {"otp": "first"}, token="")
     mount = server.tenant.router.get("ssh/")

@@ -1,4 +1,4 @@
-"""The keys that sign certificates: generated, imported, several of them, and never shown."""
+"""Tests for CA keys: generation, import and multiple issuers. Private keys are never returned."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def pem(key, form=PrivateFormat.OpenSSH, encryption=None) -> str:
 async def test_an_imported_key_signs_and_is_not_shown(ssh, key, form):
     await ssh("delete", "config/ca")
     private = pem(key, form)
-    made = await ssh("update", "config/ca", private_key=private, public_key=f" {line(key)}", issuer_name="mine")
-    assert made.data["public_key"] == line(key)
+    response = await ssh("update", "config/ca", private_key=private, public_key=f" {line(key)}", issuer_name="mine")
+    assert response.data["public_key"] == line(key)
     await ssh.remount(Ssh)
-    shown = [made.data, (await ssh("read", "config/ca")).data, (await ssh("list", "issuers")).data]
-    assert private.splitlines()[1] not in str(shown)
+    responses = [response.data, (await ssh("read", "config/ca")).data, (await ssh("list", "issuers")).data]
+    assert private.splitlines()[1] not in str(responses)
     assert (await ssh("read", "public_key")).body == line(key).encode()
     again = await ssh("update", "issuers/import/mine", private_key=private)
-    assert again.data == made.data
+    assert again.data == response.data
     assert again.warnings
 
 
@@ -46,8 +46,8 @@ async def test_keys_whose_line_ends_a_shell_has_escaped(ssh):
     await ssh("delete", "config/ca")
     key = ed25519.Ed25519PrivateKey.generate()
     private, public = (text.replace("\n", "\\n") for text in (pem(key), line(key)))
-    made = await ssh("update", "config/ca", private_key=private, public_key=public)
-    assert made.data["public_key"] == line(key)
+    response = await ssh("update", "config/ca", private_key=private, public_key=public)
+    assert response.data["public_key"] == line(key)
 
 
 @pytest.mark.parametrize(("fields", "problem"), [
@@ -85,11 +85,11 @@ async def test_a_second_authority_does_not_replace_the_one_that_hosts_trust(ssh,
 
 
 async def test_the_same_authority_can_be_written_again(ssh):
-    """As clients do that write a whole configuration each time."""
+    """Some clients write the whole configuration every time."""
     key = pem(ed25519.Ed25519PrivateKey.generate())
     await ssh("delete", "config/ca")
-    made = await ssh("update", "config/ca", private_key=key)
-    assert (await ssh("update", "config/ca", private_key=key)).data == made.data
+    response = await ssh("update", "config/ca", private_key=key)
+    assert (await ssh("update", "config/ca", private_key=key)).data == response.data
     await ssh("update", "issuers/import/next", key_type="ed25519")
     await ssh("update", "config/issuers", default="next")
     with pytest.raises(InvalidRequest, match="keys are already configured"):

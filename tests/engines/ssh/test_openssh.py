@@ -1,4 +1,4 @@
-"""OpenSSH accepts the certificates, and refuses those that it should."""
+"""Tests that OpenSSH accepts valid certificates and rejects invalid ones."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ pytestmark = pytest.mark.skipif(not (SSHD and shutil.which("ssh")), reason="sshd
 
 
 def run(*command) -> tuple[int, str]:
-    """Exit status and output of a command."""
-    done = subprocess.run(
+    """Run a command, and return its exit status and output."""
+    result = subprocess.run(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
     )
-    return done.returncode, done.stdout
+    return result.returncode, result.stdout
 
 
 def sign(ssh, folder, key, **fields) -> None:
@@ -34,9 +34,9 @@ def sign(ssh, folder, key, **fields) -> None:
 
 @pytest.fixture
 def folder(ssh, tmp_path):
-    """The keys of a user and a host, and the settings of both sides."""
+    """A directory with a user key, a host key, and the client and server configuration."""
     if os.geteuid() == 0:
-        Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # which sshd needs; the system's service makes it
+        Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # sshd needs it; normally the system service creates it
     for key in ("user", "host"):
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / key)
     trusted = asyncio.run(ssh("read", "public_key")).body.decode()
@@ -53,7 +53,7 @@ def folder(ssh, tmp_path):
 
 
 def login(folder, host="web.example.com") -> tuple[int, str]:
-    """Log in to a server that only this client has: it is started for the connection, without a port."""
+    """Log in to a private sshd, which is started for this connection and listens on no port."""
     options = {
         "ProxyCommand": f"{SSHD} -i -f {folder}/sshd_config", "UserKnownHostsFile": folder / "known_hosts",
         "GlobalKnownHostsFile": "none", "StrictHostKeyChecking": "yes", "IdentitiesOnly": "yes",
@@ -84,7 +84,7 @@ def test_ssh_keygen_shows_what_a_certificate_says(ssh, folder):
     asyncio.run(ssh.role(**role, default_critical_options={"force-command": "uptime"}))
     sign(ssh, folder, "user", valid_principals="ann,bob")
     _, output = run("ssh-keygen", "-L", "-f", folder / "user-cert.pub")
-    shown = " ".join(output.split())
-    assert "user certificate" in shown
-    assert 'Key ID: "r"' in shown
-    assert "Principals: ann bob Critical Options: force-command uptime Extensions: permit-pty" in shown
+    text = " ".join(output.split())
+    assert "user certificate" in text
+    assert 'Key ID: "r"' in text
+    assert "Principals: ann bob Critical Options: force-command uptime Extensions: permit-pty" in text

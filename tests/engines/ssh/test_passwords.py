@@ -1,4 +1,4 @@
-"""One-time passwords are for one user on one machine, and accepted once."""
+"""Tests for one-time passwords, which are valid once, for one user on one host."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ async def otp(ssh):
 
 
 async def test_a_password_is_accepted_once(otp):
-    made = (await otp("update", "creds/o", ip="10.0.0.1")).data
-    assert made == {"ip": "10.0.0.1", "username": "ann", "port": 2222, "key_type": "otp", "key": made["key"]}
-    assert made["key"] not in str(await otp.keys())
-    answers = await asyncio.gather(
-        *(otp("update", "verify", otp=made["key"]) for _ in range(5)), return_exceptions=True
+    creds = (await otp("update", "creds/o", ip="10.0.0.1")).data
+    assert creds == {"ip": "10.0.0.1", "username": "ann", "port": 2222, "key_type": "otp", "key": creds["key"]}
+    assert creds["key"] not in str(await otp.keys())
+    results = await asyncio.gather(
+        *(otp("update", "verify", otp=creds["key"]) for _ in range(5)), return_exceptions=True
     )
-    assert [each.data for each in answers if not isinstance(each, Exception)] == [
+    assert [result.data for result in results if not isinstance(result, Exception)] == [
         {"ip": "10.0.0.1", "username": "ann", "role_name": "o"}
     ]
 
 
 async def test_the_machine_finds_its_own_address(otp):
-    made = (await otp("update", "creds/o", ip="::ffff:10.0.0.1")).data
-    assert (await otp("update", "verify", otp=made["key"])).data["ip"] == made["ip"] == "10.0.0.1"
+    creds = (await otp("update", "creds/o", ip="::ffff:10.0.0.1")).data
+    assert (await otp("update", "verify", otp=creds["key"])).data["ip"] == creds["ip"] == "10.0.0.1"
 
 
 async def test_port_0_is_the_usual_one(ssh):
@@ -42,12 +42,12 @@ async def test_port_0_is_the_usual_one(ssh):
 
 
 async def test_a_password_ends_with_its_lease(otp):
-    made = (await otp("update", "creds/o", ip="10.0.0.1", username="bob")).data
+    creds = (await otp("update", "creds/o", ip="10.0.0.1", username="bob")).data
     [name] = [key for key in await otp.keys() if key.startswith("otp/")]
     lease = Lease("otp", internal={"name": name})
     await otp.store.run(lambda txn: otp.engine.revoke(Request("revoke", "", PrefixView(txn, "m/")), lease))
     with pytest.raises(InvalidRequest, match="OTP not found"):
-        await otp("update", "verify", otp=made["key"])
+        await otp("update", "verify", otp=creds["key"])
 
 
 @pytest.mark.parametrize(("wanted", "problem"), [

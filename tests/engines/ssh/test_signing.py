@@ -1,4 +1,4 @@
-"""Certificates say what their role allows, and nothing else."""
+"""Tests that certificates contain only what their role allows."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from .conftest import EC, ED25519, RSA
 
 
 def encoded(type_: str, *values: bytes) -> str:
-    """A public key of these values, as a line of a ``.pub`` file."""
-    blob = b"".join(len(each).to_bytes(4, "big") + each for each in (type_.encode(), *values))
+    """Encode ``values`` as a public key line of a ``.pub`` file."""
+    blob = b"".join(len(value).to_bytes(4, "big") + value for value in (type_.encode(), *values))
     return f"{type_} {base64.b64encode(blob).decode()}"
 
 
@@ -152,9 +152,9 @@ async def test_certificates_of_hosts(ssh, role, allowed, refused):
     certificate = await ssh.sign(cert_type="host", valid_principals=allowed)
     assert certificate.type == SSHCertificateType.HOST
     assert certificate.valid_principals == allowed.encode().split(b",")
-    for wanted in ({"valid_principals": refused, "cert_type": "host"}, {"valid_principals": "ann"}):
+    for request in ({"valid_principals": refused, "cert_type": "host"}, {"valid_principals": "ann"}):
         with pytest.raises(InvalidRequest):
-            await ssh.sign(**wanted)
+            await ssh.sign(**request)
 
 
 async def test_a_key_on_a_security_key_stays_one(ssh):

@@ -8,7 +8,7 @@ from caveau.storage.prefix import PrefixView
 
 
 class System:
-    """What a server offers an engine, on a store without one."""
+    """A fake of the services that the server provides to an engine."""
 
     def __init__(self, store):
         self.store = store
@@ -25,7 +25,7 @@ class System:
 
 
 class Keys:
-    """A mounted transit engine, and what tests ask it for again and again."""
+    """A mounted transit engine, with shortcuts for common requests."""
 
     def __init__(self, mount):
         self.mount = mount
@@ -34,27 +34,28 @@ class Keys:
     def __getattr__(self, name):
         return getattr(self.mount, name)
 
-    async def __call__(self, *args, **more):
-        return await self.mount(*args, **more)
+    async def __call__(self, *args, **fields):
+        return await self.mount(*args, **fields)
 
     @property
     def scheduled(self):
-        """``(seconds since the epoch, name)`` of the keys that the engine wants to see to."""
+        """The scheduled automatic rotations, as pairs of Unix time and key name."""
         return self.engine.context.system.scheduled
 
     async def due(self, name="k"):
+        """Run the scheduled work for a key, as the server does when it is due."""
         await self.store.run(lambda txn: self.engine.due(PrefixView(txn, "m/"), name))
 
     async def key(self, name="k"):
         return await self.engine.find(self.view, name)
 
-    async def encrypt(self, plaintext: bytes = b"secret", name="k", **more):
-        answer = await self("update", f"encrypt/{name}", plaintext=b64(plaintext), **more)
-        return answer.data["ciphertext"]
+    async def encrypt(self, plaintext: bytes = b"secret", name="k", **fields):
+        response = await self("update", f"encrypt/{name}", plaintext=b64(plaintext), **fields)
+        return response.data["ciphertext"]
 
-    async def decrypt(self, ciphertext: str, name="k", **more):
-        answer = await self("update", f"decrypt/{name}", ciphertext=ciphertext, **more)
-        return base64.b64decode(answer.data["plaintext"])
+    async def decrypt(self, ciphertext: str, name="k", **fields):
+        response = await self("update", f"decrypt/{name}", ciphertext=ciphertext, **fields)
+        return base64.b64decode(response.data["plaintext"])
 
 
 def b64(raw: bytes) -> str:

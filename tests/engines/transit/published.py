@@ -1,4 +1,4 @@
-"""Reads published vectors: the collection of the ``cryptography`` project, which comes as a package."""
+"""Reads published test vectors from the ``cryptography_vectors`` package."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ def lines(path: str) -> list[str]:
 
 
 def records(path: str, heading: str = r"\[(.*)\]") -> Iterator[tuple[tuple[str, ...], dict[str, str]]]:
-    """``(groups of the heading above, {name: value})`` for each block of a file in the form of NIST's."""
-    above: tuple[str, ...] = ()
+    """Yield ``(heading groups, {name: value})`` for each block of a vector file in NIST's format."""
+    heading_groups: tuple[str, ...] = ()
     block: dict[str, str] = {}
     for line in [*lines(path), ""]:
         if line.startswith("["):
-            found = re.fullmatch(heading, line)
-            above = found.groups() if found else ()
+            match = re.fullmatch(heading, line)
+            heading_groups = match.groups() if match else ()
         elif " =" in line:
             name, _, value = line.partition(" =")
             block[name.strip()] = value.strip()
         elif not line and block:
-            yield above, block
+            yield heading_groups, block
             block = {}

@@ -1,4 +1,4 @@
-"""Keys of Vault and OpenBao are taken over. The ciphertexts and the signature were made by OpenBao 2.7.2."""
+"""Tests for migrating keys from Vault and OpenBao. OpenBao 2.7.2 produced the ciphertexts and the signature."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def policy(*versions: dict[str, Any], type: int = 0, **changes: Any) -> dict[str
     } | changes  # fmt: skip
 
 
-async def decrypted(server, ciphertext=OF_FIRST, **more):
-    return (await server.call("update", "transit/decrypt/k", {"ciphertext": ciphertext, **more})).data["plaintext"]
+async def decrypted(server, ciphertext=OF_FIRST, **fields):
+    return (await server.call("update", "transit/decrypt/k", {"ciphertext": ciphertext, **fields})).data["plaintext"]
 
 
 async def test_versions_that_are_only_in_the_archive_are_kept(server):
@@ -54,23 +54,23 @@ async def test_versions_that_are_only_in_the_archive_are_kept(server):
         await decrypted(server)
     await server.call("update", "transit/keys/k/config", {"min_decryption_version": 1})
     assert await decrypted(server) == TEXT
-    shown = (await server.call("read", "transit/keys/k")).data
-    assert (shown["exportable"], shown["deletion_allowed"]) == (True, True)
-    assert shown["keys"] == {"1": 1749905211, "2": 1749998820}
+    key_data = (await server.call("read", "transit/keys/k")).data
+    assert (key_data["exportable"], key_data["deletion_allowed"]) == (True, True)
+    assert key_data["keys"] == {"1": 1749905211, "2": 1749998820}
     assert (await server.call("read", "transit/cache-config")).data == {"size": 50}
 
 
 async def test_convergent_encryption_gives_the_same_ciphertext_as_before(server):
     stored = policy(CONVERGENT, derived=True, kdf=1, convergent_encryption=True, convergent_version=-1)
     assert not (await adopt_mount(server, "transit", {"policy/k": stored})).left
-    made = await server.call("update", "transit/encrypt/k", {"plaintext": TEXT, "context": "Y3R4"})
-    assert made.data["ciphertext"] == OF_CONVERGENT
+    response = await server.call("update", "transit/encrypt/k", {"plaintext": TEXT, "context": "Y3R4"})
+    assert response.data["ciphertext"] == OF_CONVERGENT
 
 
 async def test_an_older_kind_of_convergent_encryption_decrypts(server):
     stored = policy(CONVERGENT, derived=True, kdf=1, convergent_encryption=True, convergent_version=2)
     report = await adopt_mount(server, "transit", {"policy/k": stored})
-    assert [each.path for each in report.left] == ["transit/keys/k"]
+    assert [item.path for item in report.left] == ["transit/keys/k"]
     assert await decrypted(server, OF_CONVERGENT, context="Y3R4") == TEXT
 
 
@@ -78,8 +78,8 @@ async def test_signatures_verify_and_times_keep_their_decimals(server):
     await adopt_mount(server, "transit", {"policy/k": policy(PAIR, PAIR, type=2)})
     signature = {"input": TEXT, "signature": OF_PAIR.replace("v1", "v2")}
     assert (await server.call("update", "transit/verify/k", signature)).data["valid"]
-    shown = (await server.call("read", "transit/keys/k")).data["keys"]["1"]
-    assert shown["creation_time"] == "2025-06-14T12:46:51.402039125Z"
+    key_data = (await server.call("read", "transit/keys/k")).data["keys"]["1"]
+    assert key_data["creation_time"] == "2025-06-14T12:46:51.402039125Z"
 
 
 async def test_a_key_rotates_on_time(server):
@@ -111,13 +111,13 @@ async def test_keys_outside_the_server_and_damaged_ones_are_reported(server):
     report = await adopt_mount(
         server, "transit", {"policy/outside": outside, "policy/k": damaged}, server_version="1.13.2"
     )
-    assert {each.path for each in report.left} == {"transit/keys/outside", "transit/keys/k"}
+    assert {item.path for item in report.left} == {"transit/keys/outside", "transit/keys/k"}
     assert "AAAA" not in str(report.left)
 
 
 async def test_the_wrapping_key_stays(server):
-    own = load_der_private_key(KEY_TYPES["rsa-2048"].generate(0), None)
-    numbers = own.private_numbers()
+    wrapping_key = load_der_private_key(KEY_TYPES["rsa-2048"].generate(0), None)
+    numbers = wrapping_key.private_numbers()
     public = numbers.public_numbers
     entry = FIRST | {
         "key": None,
@@ -126,6 +126,6 @@ async def test_the_wrapping_key_stays(server):
     await adopt_mount(
         server, "transit", {"policy/import/wrapping-key": policy(entry, type=3), "policy/k": policy(FIRST)}
     )
-    shown = (await server.call("read", "transit/wrapping_key")).data["public_key"]
-    assert load_pem_public_key(shown.encode()).public_numbers() == public
+    public_pem = (await server.call("read", "transit/wrapping_key")).data["public_key"]
+    assert load_pem_public_key(public_pem.encode()).public_numbers() == public
     assert (await server.call("list", "transit/keys")).data["keys"] == ["k"]

@@ -1,4 +1,4 @@
-"""Backups, here and in the format of the original; tests/clients has the exchange with a real one."""
+"""Tests for key backups in Vault's format. tests/clients exchanges backups with a real server."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ async def test_trimmed_versions_are_gone(transit):
 
 
 async def test_versions_missing_in_a_backup_are_not_available(transit):
-    """As of a backup of which somebody has taken the archive away."""
+    """For example, a backup whose archived keys were removed."""
     await transit("update", "keys/k", SETTINGS)
     await transit("update", "keys/k/rotate")
     await _change(transit, (await transit.key()).changed(min_decryption_version=2))
@@ -135,8 +135,8 @@ async def test_a_key_is_replaced_only_by_force(transit):
         await transit("update", "restore", backup=text)
     await transit("update", "restore", backup=text, force=True)
     await transit("update", "keys/k/rotate")
-    answer = await transit("update", "restore", backup=text, force=True)
-    assert answer.warnings == ['the backup lacked versions of the key "k" that are gone now: 2']
+    response = await transit("update", "restore", backup=text, force=True)
+    assert response.warnings == ['the backup lacked versions of the key "k" that are gone now: 2']
     assert (await transit.key()).versions == before
 
 
@@ -224,20 +224,21 @@ async def test_a_damaged_backup_is_refused_without_telling_its_secrets(transit, 
     archive = opened(await backup(transit))
     secret = _entry(archive)["key"]
     DAMAGE[damage](archive)
-    with pytest.raises(InvalidRequest) as refusal:
+    with pytest.raises(InvalidRequest) as error:
         await transit("update", "restore", backup=closed(archive), force=True)
-    assert secret not in str(refusal.value)
+    assert secret not in str(error.value)
     assert (await transit.key()).restore_info is None
 
 
 JUNK = (None, True, 0, -1, 2, 2**64, 10**400, 1.5, "", "x", "AAAA", "\ud800", [], {}, [1], {"1": 1}, ["AAAA"], [[]])
 
 
-def _places(value, place=()):
-    yield place
+def _places(value, path=()):
+    """Yield the path of every value in a nested JSON document."""
+    yield path
     if isinstance(value, dict | list):
         for step in value if isinstance(value, dict) else range(len(value)):
-            yield from _places(value[step], (*place, step))
+            yield from _places(value[step], (*path, step))
 
 
 @pytest.mark.slow
@@ -245,13 +246,13 @@ def _places(value, place=()):
 async def test_with_anything_anywhere_a_backup_is_restored_or_refused(transit, type_):
     await transit("update", "keys/k", SETTINGS, type=type_, key_size=32 if type_ == "hmac" else 0)
     text = await backup(transit)
-    for place in [*_places(opened(text))][1:]:
+    for path in [*_places(opened(text))][1:]:
         for junk in JUNK:
             archive = opened(text)
-            at = archive
-            for step in place[:-1]:
-                at = at[step]
-            at[place[-1]] = junk
+            parent = archive
+            for step in path[:-1]:
+                parent = parent[step]
+            parent[path[-1]] = junk
             with contextlib.suppress(InvalidRequest):
                 await transit("update", "restore/copy", backup=closed(archive), force=True)
                 assert (await transit("read", "keys/copy")).data["name"] == "copy"

@@ -18,15 +18,18 @@ async def sealed(transit):
 
 async def test_each_item_has_its_result(transit, sealed):
     body = {"batch_input": [{"plaintext": _A, "reference": "r"}, {"plaintext": "Yg==", "key_version": 1}]}
-    answer = await transit("update", "encrypt/k", body)
-    assert answer.status == 200
-    first, second = answer.data["batch_results"]
+    response = await transit("update", "encrypt/k", body)
+    assert response.status == 200
+    first, second = response.data["batch_results"]
     assert (first["key_version"], first["reference"], second["reference"]) == (1, "r", "")
-    ciphertexts = [{"ciphertext": each["ciphertext"]} for each in (first, second)]
-    answer = await transit("update", "decrypt/k", batch_input=ciphertexts)
-    assert answer.data["batch_results"] == [{"plaintext": _A, "reference": ""}, {"plaintext": "Yg==", "reference": ""}]
+    ciphertexts = [{"ciphertext": result["ciphertext"]} for result in (first, second)]
+    response = await transit("update", "decrypt/k", batch_input=ciphertexts)
+    assert response.data["batch_results"] == [
+        {"plaintext": _A, "reference": ""},
+        {"plaintext": "Yg==", "reference": ""},
+    ]
     rewrapped = (await transit("update", "rewrap/k", batch_input=ciphertexts)).data["batch_results"]
-    assert [await transit.decrypt(each["ciphertext"]) for each in rewrapped] == [b"a", b"b"]
+    assert [await transit.decrypt(result["ciphertext"]) for result in rewrapped] == [b"a", b"b"]
 
 
 async def test_items_have_contexts_and_data_of_their_own(transit):
@@ -57,22 +60,22 @@ async def test_a_batch_of_several_kinds_is_refused(transit, sealed, path, items,
 async def test_some_items_of_a_batch_can_fail(transit, sealed, path, code, status, warned):
     good = {"plaintext": _A, "ciphertext": sealed}
     bad = {"plaintext": "!", "ciphertext": "!", "reference": "r"}
-    more = {} if code is None else {"partial_failure_response_code": code}
-    answer = await transit("update", path, batch_input=[good, bad], **more)
-    assert (answer.status, len(answer.warnings)) == (status, warned)
-    first, second = answer.data["batch_results"]
+    extra = {} if code is None else {"partial_failure_response_code": code}
+    response = await transit("update", path, batch_input=[good, bad], **extra)
+    assert (response.status, len(response.warnings)) == (status, warned)
+    first, second = response.data["batch_results"]
     assert "error" not in first
     assert second["error"]
     assert second["reference"] == "r"
     assert second.get("plaintext", "") == ""
-    assert (await transit("update", path, batch_input=[good], **more)).status == 200
-    assert (await transit("update", path, batch_input=[bad, bad], **more)).status == 400
+    assert (await transit("update", path, batch_input=[good], **extra)).status == 200
+    assert (await transit("update", path, batch_input=[bad, bad], **extra)).status == 400
 
 
 async def test_rewrapping_answers_200_whatever_fails(transit, sealed):
-    answer = await transit("update", "rewrap/k", batch_input=[{"ciphertext": sealed}, {}, {"ciphertext": "x"}])
-    assert answer.status == 200
-    assert [each.get("error") for each in answer.data["batch_results"]] == [
+    response = await transit("update", "rewrap/k", batch_input=[{"ciphertext": sealed}, {}, {"ciphertext": "x"}])
+    assert response.status == 200
+    assert [result.get("error") for result in response.data["batch_results"]] == [
         None, "missing ciphertext to decrypt", "invalid ciphertext: no prefix",
     ]  # fmt: skip
 
@@ -94,9 +97,9 @@ async def test_invalid_batches_are_refused(transit, sealed, path, items, problem
      {"plaintext": _A, "key_version": 9}, {"plaintext": _A, "associated_data": []}],
 )  # fmt: skip
 async def test_an_item_that_is_wrong_spoils_no_other(transit, sealed, item):
-    answer = await transit("update", "encrypt/k", batch_input=[item, {"plaintext": _A}])
-    bad, good = answer.data["batch_results"]
-    assert answer.status == 400
+    response = await transit("update", "encrypt/k", batch_input=[item, {"plaintext": _A}])
+    bad, good = response.data["batch_results"]
+    assert response.status == 400
     assert bad.keys() == {"error", "reference"}
     assert await transit.decrypt(good["ciphertext"]) == b"a"
 
@@ -105,20 +108,20 @@ async def test_large_batches_keep_their_order(transit, sealed):
     items = [{"plaintext": "", "reference": str(n)} for n in range(1001)]
     for path in ("encrypt/k", "decrypt/k"):
         items = (await transit("update", path, batch_input=items)).data["batch_results"]
-        assert [each["reference"] for each in items] == [str(n) for n in range(1001)]
+        assert [result["reference"] for result in items] == [str(n) for n in range(1001)]
 
 
 async def test_batches_of_rsa(transit):
     await transit("update", "keys/r", type="rsa-2048")
     sealed = await transit.encrypt(b"a", name="r")
-    answer = await transit("update", "decrypt/r", batch_input=[{"ciphertext": sealed}, {"ciphertext": "x"}])
-    good, bad = answer.data["batch_results"]
+    response = await transit("update", "decrypt/r", batch_input=[{"ciphertext": sealed}, {"ciphertext": "x"}])
+    good, bad = response.data["batch_results"]
     assert good["plaintext"] == _A
     assert bad == {"plaintext": "", "error": "invalid ciphertext: no prefix", "reference": ""}
 
 
 async def test_a_slow_batch_does_not_delay_other_requests(monkeypatch):
-    """The same threads verify the JSON web tokens of logins."""
+    """The same threads verify JWTs during logins."""
     seconds, turns = itertools.count(), []
     monkeypatch.setattr(batch, "perf_counter", lambda: next(seconds))
 
@@ -127,6 +130,6 @@ async def test_a_slow_batch_does_not_delay_other_requests(monkeypatch):
         return turns[-1]
 
     items = [{"reference": str(n)} for n in range(5)]
-    answer = await batch.answer(items, lambda item: {}, thread=thread)
+    response = await batch.answer(items, lambda item: {}, thread=thread)
     assert turns == [[item] for item in items]
-    assert answer.data["batch_results"] == items
+    assert response.data["batch_results"] == items

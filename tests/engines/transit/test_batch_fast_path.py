@@ -1,4 +1,4 @@
-"""Large batches of nothing but plaintexts take another way: with the same results."""
+"""Tests that the fast path for simple batches gives the same results as the regular path."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ async def test_every_plaintext_is_encrypted_in_its_place(transit, kind, count):
     await transit("update", "keys/k/rotate")
     texts = [base64.b64encode(b"%d" % n).decode() for n in range(count)]
     assert await batch_fast_path.encrypt(await transit.key(), [{"plaintext": text} for text in texts])
-    answer = await transit("update", "encrypt/k", batch_input=[{"plaintext": text} for text in texts])
-    results = answer.data["batch_results"]
-    assert all(each.keys() == {"ciphertext", "key_version", "reference"} for each in results)
-    assert {(each["key_version"], each["reference"], each["ciphertext"][:9]) for each in results} == {
+    response = await transit("update", "encrypt/k", batch_input=[{"plaintext": text} for text in texts])
+    results = response.data["batch_results"]
+    assert all(result.keys() == {"ciphertext", "key_version", "reference"} for result in results)
+    assert {(result["key_version"], result["reference"], result["ciphertext"][:9]) for result in results} == {
         (2, "", "vault:v2:")
     }
-    assert len({each["ciphertext"][9:25] for each in results}) == count  # nonces
-    opened = await transit("update", "decrypt/k", batch_input=results)
-    assert [each["plaintext"] for each in opened.data["batch_results"]] == texts
+    assert len({result["ciphertext"][9:25] for result in results}) == count  # nonces
+    decrypted = await transit("update", "decrypt/k", batch_input=results)
+    assert [result["plaintext"] for result in decrypted.data["batch_results"]] == texts
 
 
 @pytest.mark.parametrize(
@@ -57,10 +57,10 @@ async def test_ciphertexts_are_decrypted_as_one_by_one(transit, kind):
     await transit("update", "keys/k", type=kind)
     items = [{"ciphertext": await transit.encrypt(b"%d" % n)} for n in range(401)]
     await transit("update", "keys/k/rotate")
-    answer = await batch_fast_path.decrypt(await transit.key(), items)
-    one_by_one = [{**item, "reference": ""} for item in items]  # the reference needs a look
+    response = await batch_fast_path.decrypt(await transit.key(), items)
+    one_by_one = [{**item, "reference": ""} for item in items]  # a reference disables the fast path
     expected = (await transit("update", "decrypt/k", batch_input=one_by_one)).data["batch_results"]
-    assert orjson.loads(orjson.dumps(answer["batch_results"])) == expected
+    assert orjson.loads(orjson.dumps(response["batch_results"])) == expected
 
 
 async def test_ciphertexts_that_need_a_look(transit):
@@ -85,8 +85,8 @@ async def test_batches_are_signed_as_one_by_one(transit, more):
     await transit("update", "keys/k/rotate")
     items = [{"input": base64.b64encode(b"%d" % n).decode()} for n in range(21)]
     alone = [{**(await transit("update", "sign/k", **item, **more)).data, "reference": ""} for item in items]
-    answer = await transit("update", "sign/k", batch_input=items, **more)
-    assert orjson.loads(orjson.dumps(answer.data["batch_results"])) == alone
+    response = await transit("update", "sign/k", batch_input=items, **more)
+    assert orjson.loads(orjson.dumps(response.data["batch_results"])) == alone
 
 
 async def test_signatures_match_published_vectors(transit):
@@ -97,8 +97,8 @@ async def test_signatures_match_published_vectors(transit):
         material = pkcs8(Ed25519PrivateKey.from_private_bytes(bytes.fromhex(secret)[:32]))
         key = key.changed(versions={1: replace(key.latest, material=material)})
         data = await batch_fast_path.sign(key, 0, [{"input": base64.b64encode(bytes.fromhex(message)).decode()}])
-        (answer,) = orjson.loads(orjson.dumps(data["batch_results"]))
-        assert base64.b64decode(answer["signature"].removeprefix("vault:v1:")).hex() + message == signed
+        (result,) = orjson.loads(orjson.dumps(data["batch_results"]))
+        assert base64.b64decode(result["signature"].removeprefix("vault:v1:")).hex() + message == signed
 
 
 async def test_aes_gcm_ciphertexts_of_different_lengths(transit):

@@ -1,4 +1,4 @@
-"""``keys/NAME/csr`` and ``keys/NAME/set-certificate``."""
+"""Tests for ``keys/NAME/csr`` and ``keys/NAME/set-certificate``."""
 
 from __future__ import annotations
 
@@ -43,18 +43,18 @@ AUTHORITY = certificate(ISSUER.public_key(), authority=True)
 
 
 async def public_of(transit, number="1"):
-    shown = (await transit("read", "keys/k")).data["keys"][number]["public_key"]
-    if shown.startswith("-----"):
-        return load_pem_public_key(shown.encode())
-    return Ed25519PublicKey.from_public_bytes(base64.b64decode(shown))
+    public_key = (await transit("read", "keys/k")).data["keys"][number]["public_key"]
+    if public_key.startswith("-----"):
+        return load_pem_public_key(public_key.encode())
+    return Ed25519PublicKey.from_public_bytes(base64.b64decode(public_key))
 
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_request_is_for_the_key_and_signed_by_it(transit, kind):
     await transit("update", "keys/k", type=kind)
-    answer = (await transit("update", "keys/k/csr")).data
-    assert (answer["name"], answer["type"]) == ("k", kind)
-    request = x509.load_pem_x509_csr(answer["csr"].encode())
+    data = (await transit("update", "keys/k/csr")).data
+    assert (data["name"], data["type"]) == ("k", kind)
+    request = x509.load_pem_x509_csr(data["csr"].encode())
     assert request.is_signature_valid
     assert request.signature_algorithm_oid == KINDS[kind]
     assert request.public_key() == await public_of(transit)
@@ -72,7 +72,10 @@ async def test_a_request_takes_name_and_extensions_from_a_template(transit):
     assert request.is_signature_valid
     assert request.public_key() == await public_of(transit)
     assert request.subject == named("wanted")
-    assert [(each.value, each.critical) for each in request.extensions] == [(names, False), (usage, True)]
+    assert [(extension.value, extension.critical) for extension in request.extensions] == [
+        (names, False),
+        (usage, True),
+    ]
 
 
 @pytest.mark.parametrize(("oid", "value"), [
@@ -106,13 +109,13 @@ async def test_the_certificates_of_a_key_are_shown_with_it(transit, kind):
     await transit("update", "keys/k", type=kind)
     leaf = certificate(await public_of(transit))
     for chain in (leaf, leaf + AUTHORITY, certificate(await public_of(transit), constrained=False)):
-        answer = (await transit("update", "keys/k/set-certificate", certificate_chain=chain)).data
-        assert answer["certificate_chain"] == answer["certificate-chain"] == chain
+        data = (await transit("update", "keys/k/set-certificate", certificate_chain=chain)).data
+        assert data["certificate_chain"] == data["certificate-chain"] == chain
         assert (await transit("read", "keys/k")).data["keys"]["1"]["certificate_chain"] == chain.strip()
     await transit("update", "keys/k/rotate")
-    shown = (await transit("read", "keys/k")).data["keys"]
-    assert shown["1"]["certificate_chain"] == chain.strip()
-    assert shown["2"]["certificate_chain"] == ""
+    versions = (await transit("read", "keys/k")).data["keys"]
+    assert versions["1"]["certificate_chain"] == chain.strip()
+    assert versions["2"]["certificate_chain"] == ""
     await transit("update", "keys/k/set-certificate", certificate_chain=leaf, version=1)
     with pytest.raises(InvalidRequest, match="does not match the selected key version"):
         await transit("update", "keys/k/set-certificate", certificate_chain=leaf)

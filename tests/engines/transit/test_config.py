@@ -50,9 +50,9 @@ async def test_versions_too_old_to_decrypt_are_not_shown(four):
 
 
 async def test_version_numbers_start_at_one(four):
-    answer = await four("update", "keys/k/config", min_decryption_version=0)
-    assert answer.data["min_decryption_version"] == 1
-    assert len(answer.warnings) == 1
+    response = await four("update", "keys/k/config", min_decryption_version=0)
+    assert response.data["min_decryption_version"] == 1
+    assert len(response.warnings) == 1
 
 
 @pytest.mark.parametrize(
@@ -76,8 +76,8 @@ async def test_impossible_settings_change_nothing(four, settings, problem):
 async def test_trimming_removes_old_versions_for_good(four):
     sealed = await four.encrypt(key_version=1)
     await _set(four, min_encryption_version=3, min_decryption_version=3)
-    answer = await four("update", "keys/k/trim", min_available_version=3)
-    assert answer.data["min_available_version"] == 3
+    response = await four("update", "keys/k/trim", min_available_version=3)
+    assert response.data["min_available_version"] == 3
     assert (await four.key()).versions.keys() == {3, 4}
     with pytest.raises(InvalidRequest, match="too old"):
         await four.decrypt(sealed)
@@ -123,21 +123,21 @@ async def test_the_cache_is_bounded(transit):
 
 
 async def test_a_changed_key_is_used_at_once(transit):
-    """Also where it was changed behind the engine's back, as on a node that follows."""
+    """This holds even if storage was changed without the engine's involvement, as on a standby node."""
     await transit("update", "keys/k")
     sealed = await transit.encrypt()
     key = await transit.key()
 
-    async def softly_deleted(txn):
+    async def soft_delete(txn):
         txn.put("m/policy/k", key.changed(soft_deleted=True).encode())
 
-    await transit.store.run(softly_deleted)
+    await transit.store.run(soft_delete)
     with pytest.raises(InvalidRequest, match="refusing to use soft-deleted key"):
         await transit.decrypt(sealed)
 
 
 async def test_a_version_that_cannot_decrypt_or_verify_is_not_used_either(four):
-    """Its ciphertexts could not be read, and it may have been disabled because it has leaked."""
+    """Its ciphertexts could not be decrypted, and it may have been disabled because it leaked."""
     await _set(four, min_decryption_version=3)
     sealed = await four.encrypt(b"a")
     await four("update", "keys/e", type="ecdsa-p256")

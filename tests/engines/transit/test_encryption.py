@@ -1,4 +1,4 @@
-"""Ciphers against published vectors, and for inputs of any kind."""
+"""Tests for the ciphers, with published vectors and property-based inputs."""
 
 from __future__ import annotations
 
@@ -140,9 +140,10 @@ def test_programs_that_only_know_the_older_padding_of_rsa():
     assert decrypt(key, sealed, "", "", "pkcs1v15") == b"hello"
     newer = rewrap(key, sealed, "", 0, "pkcs1v15", "oaep")["ciphertext"]
     assert decrypt(key, newer, "", "") == b"hello"
-    wrong = "vault:v1:" + base64.b64encode(bytes(255) + b"\1").decode()  # is the same decrypted, without any padding
+    # decrypts to itself, so it has no valid padding
+    wrong = "vault:v1:" + base64.b64encode(bytes(255) + b"\1").decode()
     for use in (lambda: decrypt(key, wrong, "", "", "pkcs1v15"), lambda: rewrap(key, wrong, "", 0, "pkcs1v15")):
-        with pytest.raises(InvalidRequest, match="decryption error"):  # and not random bytes
+        with pytest.raises(InvalidRequest, match="decryption error"):  # an error rather than random bytes
             use()
     with pytest.raises(InvalidRequest, match=r"unknown padding scheme: pkcs1\. Use oaep or pkcs1v15"):
         encrypt(key, b"hello", "", "", 0, "pkcs1")

@@ -30,11 +30,11 @@ async def test_encrypted_text_can_be_decrypted(transit, kind):
 async def test_a_changed_ciphertext_is_refused(transit, kind):
     await transit("update", "keys/k", type=kind)
     sealed = bytearray(_body(await transit.encrypt(b"secret")))
-    for place in range(0, len(sealed), 16 if kind == "rsa-2048" else 1):
-        sealed[place] ^= 1
+    for index in range(0, len(sealed), 16 if kind == "rsa-2048" else 1):
+        sealed[index] ^= 1
         with pytest.raises(InvalidRequest):
             await transit.decrypt("vault:v1:" + base64.b64encode(sealed).decode())
-        sealed[place] ^= 1
+        sealed[index] ^= 1
     assert await transit.decrypt("vault:v1:" + base64.b64encode(sealed).decode()) == b"secret"
     for length in range(0, len(sealed), 7):
         with pytest.raises(InvalidRequest):
@@ -87,7 +87,7 @@ async def test_convergent_keys_encrypt_the_same_to_the_same(transit, kind):
     others = {await transit.encrypt(context=_B), await transit.encrypt(b"other", context=_A)}
     await transit("update", "keys/k/rotate")
     others.add(await transit.encrypt(context=_A))
-    assert len({_body(each)[:12] for each in others} | {_body(sealed)[:12]}) == 4
+    assert len({_body(ciphertext)[:12] for ciphertext in others} | {_body(sealed)[:12]}) == 4
     assert await transit.decrypt(sealed, context=_A) == b"secret"
 
 
@@ -102,15 +102,15 @@ async def test_the_latest_version_encrypts_unless_another_is_asked_for(transit):
     await transit("update", "keys/k")
     old = await transit.encrypt()
     await transit("update", "keys/k/rotate")
-    answer = (await transit("update", "encrypt/k", plaintext=_A)).data
-    assert answer["key_version"] == 2
-    assert answer["ciphertext"].startswith("vault:v2:")
-    answer = (await transit("update", "encrypt/k", plaintext=_A, key_version=1)).data
-    assert answer["key_version"] == 1
-    assert await transit.decrypt(answer["ciphertext"]) == b"a"
-    for asked, problem in ((3, "higher than the latest"), (-1, "is negative")):
+    data = (await transit("update", "encrypt/k", plaintext=_A)).data
+    assert data["key_version"] == 2
+    assert data["ciphertext"].startswith("vault:v2:")
+    data = (await transit("update", "encrypt/k", plaintext=_A, key_version=1)).data
+    assert data["key_version"] == 1
+    assert await transit.decrypt(data["ciphertext"]) == b"a"
+    for version, problem in ((3, "higher than the latest"), (-1, "is negative")):
         with pytest.raises(InvalidRequest, match=problem):
-            await transit.encrypt(key_version=asked)
+            await transit.encrypt(key_version=version)
     assert await transit.decrypt(old) == b"secret"
     assert await transit.decrypt(old.replace("vault:v1", "vault:v0")) == b"secret"
     with pytest.raises(InvalidRequest, match="message authentication failed"):
@@ -186,10 +186,10 @@ async def test_rewrap_encrypts_with_another_version(transit):
     await transit("update", "keys/k", derived=True)
     sealed = await transit.encrypt(context=_A)
     await transit("update", "keys/k/rotate")
-    answer = (await transit("update", "rewrap/k", ciphertext=sealed, context=_A)).data
-    assert answer["key_version"] == 2
-    assert await transit.decrypt(answer["ciphertext"], context=_A) == b"secret"
-    back = (await transit("update", "rewrap/k", ciphertext=answer["ciphertext"], context=_A, key_version=1)).data
+    data = (await transit("update", "rewrap/k", ciphertext=sealed, context=_A)).data
+    assert data["key_version"] == 2
+    assert await transit.decrypt(data["ciphertext"], context=_A) == b"secret"
+    back = (await transit("update", "rewrap/k", ciphertext=data["ciphertext"], context=_A, key_version=1)).data
     assert back["key_version"] == 1
     assert await transit.decrypt(back["ciphertext"], context=_A) == b"secret"
 
@@ -205,9 +205,9 @@ async def test_ciphertexts_of_rsa_are_rewrapped(transit):
 @pytest.mark.parametrize("bits", [128, 256, 512])
 async def test_data_keys(transit, bits):
     await transit("update", "keys/k")
-    told = (await transit("update", "datakey/plaintext/k", bits=bits, associated_data=_A)).data
-    assert len(base64.b64decode(told["plaintext"])) == bits // 8
-    assert await transit.decrypt(told["ciphertext"], associated_data=_A) == base64.b64decode(told["plaintext"])
+    data_key = (await transit("update", "datakey/plaintext/k", bits=bits, associated_data=_A)).data
+    assert len(base64.b64decode(data_key["plaintext"])) == bits // 8
+    assert await transit.decrypt(data_key["ciphertext"], associated_data=_A) == base64.b64decode(data_key["plaintext"])
     wrapped = (await transit("update", "datakey/wrapped/k", bits=bits)).data
     assert wrapped.keys() == {"ciphertext", "key_version"}
     assert len(await transit.decrypt(wrapped["ciphertext"])) == bits // 8

@@ -23,17 +23,17 @@ PAIRS = {
 SYMMETRIC = {"aes128-gcm96": 16, "aes256-gcm96": 32, "chacha20-poly1305": 32, "xchacha20-poly1305": 32}
 
 
-async def export(transit, kind, name="k", **more):
-    return (await transit("read", f"export/{kind}/{name}", **more)).data["keys"]["1"]
+async def export(transit, kind, name="k", **params):
+    return (await transit("read", f"export/{kind}/{name}", **params)).data["keys"]["1"]
 
 
 @pytest.mark.parametrize(("type_", "size"), SYMMETRIC.items())
 async def test_symmetric_keys_in_base64(transit, type_, size):
     await transit("update", "keys/k", type=type_, exportable=True)
-    answer = (await transit("read", "export/encryption-key/k")).data
-    assert (answer["name"], answer["type"]) == ("k", type_)
-    assert len(base64.b64decode(answer["keys"]["1"])) == size
-    assert await export(transit, "encryption-key", format="raw") == answer["keys"]["1"]
+    data = (await transit("read", "export/encryption-key/k")).data
+    assert (data["name"], data["type"]) == ("k", type_)
+    assert len(base64.b64decode(data["keys"]["1"])) == size
+    assert await export(transit, "encryption-key", format="raw") == data["keys"]["1"]
     assert len(base64.b64decode(await export(transit, "hmac-key"))) == 32
 
 
@@ -105,8 +105,8 @@ async def test_versions(transit):
     both = (await transit("read", "export/encryption-key/k")).data["keys"]
     assert list(both) == ["1", "2"]
     for version, number in (("1", "1"), ("2", "2"), ("latest", "2")):
-        answer = (await transit("read", f"export/encryption-key/k/{version}")).data["keys"]
-        assert answer == {number: both[number]}
+        data = (await transit("read", f"export/encryption-key/k/{version}")).data["keys"]
+        assert data == {number: both[number]}
     await transit("update", "keys/k/config", min_decryption_version=2)
     assert list((await transit("read", "export/encryption-key/k")).data["keys"]) == ["2"]
     with pytest.raises(InvalidRequest, match="below minimum"):
@@ -129,7 +129,7 @@ async def test_a_softly_deleted_key_is_not_exported(transit):
 
 @pytest.fixture
 async def destination(transit):
-    """Another mount's wrapping key, as a key here."""
+    """An RSA key that stands in for the wrapping key of another mount."""
     await transit("update", "keys/destination", type="rsa-2048", exportable=True)
 
 
@@ -140,10 +140,10 @@ async def test_a_wrapped_key_is_what_the_destination_imports(transit, destinatio
     private = base64.b64decode(await export(transit, "encryption-key", "destination", format="der"))
     monkeypatch.setattr(transit.engine, "_own", _returning(load_der_private_key(private, None)))
     for hash_ in ("SHA256", "sha512"):
-        answer = (await transit("read", "byok-export/destination/k", hash=hash_)).data
-        assert (answer["name"], answer["type"]) == ("k", type_)
+        data = (await transit("read", "byok-export/destination/k", hash=hash_)).data
+        assert (data["name"], data["type"]) == ("k", type_)
         name = f"copy-{hash_}"
-        await transit("update", f"keys/{name}/import", type=type_, ciphertext=answer["keys"]["1"],
+        await transit("update", f"keys/{name}/import", type=type_, ciphertext=data["keys"]["1"],
                       hash_function=hash_, exportable=True)  # fmt: skip
         assert await export(transit, kind, name) == await export(transit, kind)
 
@@ -155,8 +155,10 @@ async def test_a_public_key_has_no_key_to_wrap(transit, destination):
 
 
 def _has(type_, kind):
-    known = KEY_TYPES[type_]
-    return {"encryption-key": known.encrypts, "signing-key": known.signs, "cmac-key": "cmac" in type_}.get(kind, True)
+    key_type = KEY_TYPES[type_]
+    return {"encryption-key": key_type.encrypts, "signing-key": key_type.signs, "cmac-key": "cmac" in type_}.get(
+        kind, True
+    )
 
 
 def _returning(value):

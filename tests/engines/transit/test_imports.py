@@ -1,4 +1,4 @@
-"""Keys made elsewhere, wrapped as a client does it."""
+"""Tests for importing external keys, wrapped as a client would wrap them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SYMMETRIC = {name: kind.size or 40 for name, kind in keytypes.KEY_TYPES.items() 
 
 @cache
 def pair(kind):
-    """A key pair, made when a test first needs it: large ones take seconds."""
+    """Return a cached key pair, generated on first use because large ones take seconds."""
     return PAIRS[kind]()
 
 
@@ -49,10 +49,10 @@ def pem(key) -> str:
 
 @pytest.fixture
 def wrapped(transit, monkeypatch):
-    """Wraps a key for the mount, whose wrapping key is made at once."""
-    own = pkcs8(pair("rsa-4096"))
-    at_once = replace(keytypes.KEY_TYPES["rsa-4096"], generate=lambda _: own)
-    monkeypatch.setitem(keytypes.KEY_TYPES, "rsa-4096", at_once)
+    """Return a function that wraps a key for the mount. The wrapping key is pregenerated, to save time."""
+    wrapping_key = pkcs8(pair("rsa-4096"))
+    pregenerated = replace(keytypes.KEY_TYPES["rsa-4096"], generate=lambda _: wrapping_key)
+    monkeypatch.setitem(keytypes.KEY_TYPES, "rsa-4096", pregenerated)
 
     async def wrap(key: bytes, hash_=hashes.SHA256) -> str:
         public = load_pem_public_key((await transit("read", "wrapping_key")).data["public_key"].encode())
@@ -64,8 +64,8 @@ def wrapped(transit, monkeypatch):
     return wrap
 
 
-async def exported(transit, kind, name="k", **more):
-    return (await transit("read", f"export/{kind}/{name}", **more)).data["keys"]
+async def exported(transit, kind, name="k", **params):
+    return (await transit("read", f"export/{kind}/{name}", **params)).data["keys"]
 
 
 async def test_the_wrapping_key_is_rsa_4096_and_stays(transit):
@@ -79,33 +79,33 @@ async def test_the_wrapping_key_is_rsa_4096_and_stays(transit):
 
 
 async def test_clients_that_ask_again_get_the_wrapping_key_that_is_being_created(transit, monkeypatch):
-    begun, asked = threading.Event(), threading.Event()
+    begun, proceed = threading.Event(), threading.Event()
     created = []
 
     def generate(_):
         begun.set()
-        asked.wait(60)
+        proceed.wait(60)
         created.append(pkcs8(pair("rsa-2048")))
         return created[-1]
 
     monkeypatch.setitem(keytypes.KEY_TYPES, "rsa-4096", replace(keytypes.KEY_TYPES["rsa-4096"], generate=generate))
-    gone, *waiting = [asyncio.create_task(transit("read", "wrapping_key")) for _ in range(3)]
+    cancelled, *waiting = [asyncio.create_task(transit("read", "wrapping_key")) for _ in range(3)]
     await asyncio.to_thread(begun.wait, 60)
-    gone.cancel()
-    asked.set()
-    answers = await asyncio.gather(*waiting)
-    assert [answer.data["public_key"] for answer in answers] == [pem(pair("rsa-2048"))] * 2
+    cancelled.cancel()
+    proceed.set()
+    responses = await asyncio.gather(*waiting)
+    assert [response.data["public_key"] for response in responses] == [pem(pair("rsa-2048"))] * 2
     assert len(created) == 1
 
 
 @pytest.mark.parametrize("kind", sorted(SYMMETRIC))
 async def test_symmetric_keys_come_in_as_they_are(transit, wrapped, kind):
     key = os.urandom(SYMMETRIC[kind])
-    answer = await transit("update", "keys/k/import", type=kind, ciphertext=await wrapped(key), exportable=True)
-    assert answer.status == 204
-    shown = (await transit("read", "keys/k")).data
-    assert (shown["type"], shown["imported_key"], shown["imported_key_allow_rotation"]) == (kind, True, False)
-    assert kind != "hmac" or shown["key_size"] == 40
+    response = await transit("update", "keys/k/import", type=kind, ciphertext=await wrapped(key), exportable=True)
+    assert response.status == 204
+    key_data = (await transit("read", "keys/k")).data
+    assert (key_data["type"], key_data["imported_key"], key_data["imported_key_allow_rotation"]) == (kind, True, False)
+    assert kind != "hmac" or key_data["key_size"] == 40
     out = {"hmac": "hmac-key", "aes128-cmac": "cmac-key", "aes256-cmac": "cmac-key"}.get(kind, "encryption-key")
     assert await exported(transit, out) == {"1": base64.b64encode(key).decode()}
 
@@ -119,7 +119,7 @@ async def test_key_pairs_come_in_as_pkcs_8(transit, wrapped, kind):
 
 
 async def test_a_key_pair_in_version_2_of_pkcs_8(transit, wrapped):
-    """As many libraries write Ed25519 keys."""
+    """Many libraries write Ed25519 keys in this format."""
     key = pair("ed25519")
     der = pkcs8(key).replace(b"\x30\x2e\2\1\0", b"\x30\x51\2\1\1") + b"\x81\x21\0" + key.public_key().public_bytes_raw()
     await transit("update", "keys/k/import", type="ed25519", ciphertext=await wrapped(der), exportable=True)
@@ -143,7 +143,7 @@ async def test_the_private_half_can_follow_the_public_one(transit, wrapped, kind
 
 
 async def test_a_private_key_completes_the_latest_version_if_it_belongs_to_it(transit, wrapped):
-    """Otherwise what was encrypted with the public key could not be decrypted."""
+    """Otherwise, data encrypted with the public key could not be decrypted."""
     key = pair("rsa-2048")
     await transit("update", "keys/k/import", type="rsa-2048", public_key=pem(key))
     sealed = await transit.encrypt(b"a")
@@ -191,8 +191,8 @@ async def test_other_hashes(transit, wrapped, name):
 async def test_an_imported_key_can_be_derived_from(transit, wrapped, kind):
     raw = pkcs8(pair(kind)) if kind in PAIRS else os.urandom(SYMMETRIC[kind])
     await transit("update", "keys/k/import", type=kind, derived=True, ciphertext=await wrapped(raw))
-    shown = (await transit("read", "keys/k")).data
-    assert (shown["derived"], shown["kdf"]) == (True, "hkdf_sha256")
+    key_data = (await transit("read", "keys/k")).data
+    assert (key_data["derived"], key_data["kdf"]) == (True, "hkdf_sha256")
 
 
 @pytest.mark.parametrize(
@@ -204,8 +204,8 @@ async def test_an_imported_key_decrypts_what_another_server_has_encrypted(transi
     """Vault and OpenBao derive keys from imported ones in different ways."""
     await transit("update", "keys/k/import", derived=True, ciphertext=await wrapped(b"k" * 32))
     context = base64.b64encode(b"ctx").decode()
-    found = await transit("update", "decrypt/k", ciphertext=ciphertext, context=context)
-    assert found.data["plaintext"] == base64.b64encode(b"hello").decode()
+    response = await transit("update", "decrypt/k", ciphertext=ciphertext, context=context)
+    assert response.data["plaintext"] == base64.b64encode(b"hello").decode()
 
 
 async def test_an_hmac_key_is_as_long_as_its_latest_version(transit, wrapped):
@@ -216,7 +216,7 @@ async def test_an_hmac_key_is_as_long_as_its_latest_version(transit, wrapped):
 
 
 def damaged_rsa() -> bytes:
-    """A key of which one byte has changed, in its private exponent."""
+    """Return an RSA key with one byte of its private exponent changed."""
     key = pair("rsa-2048")
     exponent = key.private_numbers().d.to_bytes(256)
     return pkcs8(key).replace(exponent[-8:], exponent[-8:-1] + bytes([exponent[-1] ^ 2]))
@@ -284,5 +284,5 @@ async def test_a_softly_deleted_key_gets_no_versions(transit, wrapped):
 
 async def test_text_that_openbao_encrypted_with_a_derived_key_can_be_decrypted(transit, wrapped):
     await transit("update", "keys/k/import", derived=True, ciphertext=await wrapped(b"k" * 32))
-    made = "vault:v1:nNzp3pE2Jn6dWq+mqX7sctlOuHePqCJqj60VxPaG62rI"
-    assert await transit.decrypt(made, context=base64.b64encode(b"ctx").decode()) == b"hello"
+    ciphertext = "vault:v1:nNzp3pE2Jn6dWq+mqX7sctlOuHePqCJqj60VxPaG62rI"
+    assert await transit.decrypt(ciphertext, context=base64.b64encode(b"ctx").decode()) == b"hello"

@@ -1,4 +1,4 @@
-"""``derive-key/``: the two parties come to the same key."""
+"""Tests for ``derive-key/``: both parties must derive the same key."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def pem(pair) -> str:
 
 
 async def base(transit, **settings) -> ec.EllipticCurvePublicKey:
-    shown = (await transit("update", "keys/base", {"type": "ecdsa-p256", **settings})).data
-    return load_pem_public_key(shown["keys"]["1"]["public_key"].encode())
+    key_data = (await transit("update", "keys/base", {"type": "ecdsa-p256", **settings})).data
+    return load_pem_public_key(key_data["keys"]["1"]["public_key"].encode())
 
 
 @pytest.mark.parametrize("kind", SIZES)
@@ -39,10 +39,10 @@ async def test_the_peer_makes_the_same_key(transit, kind):
 async def test_two_parties_derive_the_same_key(transit):
     pairs = {}
     for name in ("alice", "bob"):
-        shown = (await transit("update", f"keys/{name}", type="ecdsa-p521")).data
-        pairs[name] = shown["keys"]["1"]["public_key"]
-    for own, other in (("alice", "bob"), ("bob", "alice")):
-        await transit("update", f"derive-key/of-{own}", base_key_name=own, peer_public_key=pairs[other])
+        key_data = (await transit("update", f"keys/{name}", type="ecdsa-p521")).data
+        pairs[name] = key_data["keys"]["1"]["public_key"]
+    for party, other in (("alice", "bob"), ("bob", "alice")):
+        await transit("update", f"derive-key/of-{party}", base_key_name=party, peer_public_key=pairs[other])
     plaintext = base64.b64encode(b"hello").decode()
     ciphertext = (await transit("update", "encrypt/of-alice", plaintext=plaintext)).data["ciphertext"]
     assert (await transit("update", "decrypt/of-bob", ciphertext=ciphertext)).data["plaintext"] == plaintext

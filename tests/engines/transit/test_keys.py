@@ -13,11 +13,11 @@ _PAIRS = {name for name, kind in KEY_TYPES.items() if kind.family}
 @pytest.mark.parametrize("kind", sorted(KEY_TYPES.keys() - {"hmac"}))
 async def test_a_key_of_each_kind_is_created_and_shown_without_its_secret(transit, kind):
     created = (await transit("update", "keys/k", type=kind)).data
-    shown = (await transit("read", "keys/k")).data
-    assert shown == created
-    assert shown["type"] == kind
-    assert shown["latest_version"] == shown["min_decryption_version"] == 1
-    version = shown["keys"]["1"]
+    key_data = (await transit("read", "keys/k")).data
+    assert key_data == created
+    assert key_data["type"] == kind
+    assert key_data["latest_version"] == key_data["min_decryption_version"] == 1
+    version = key_data["keys"]["1"]
     if kind not in _PAIRS:
         assert version == 1750000000
     else:
@@ -30,9 +30,9 @@ async def test_a_key_of_each_kind_is_created_and_shown_without_its_secret(transi
 
 @pytest.mark.parametrize("size", [32, 33, 512])
 async def test_keys_for_hmac_have_the_size_asked_for(transit, size):
-    shown = (await transit("update", "keys/k", type="hmac", key_size=size)).data
-    assert shown["key_size"] == size
-    assert "keys" not in shown
+    key_data = (await transit("update", "keys/k", type="hmac", key_size=size)).data
+    assert key_data["key_size"] == size
+    assert "keys" not in key_data
     key = await transit.engine.find(transit.view, "k")
     assert len(key.latest.material) == size
     assert key.latest.hmac_key == key.latest.material
@@ -68,11 +68,11 @@ async def test_creating_a_key_again_changes_nothing(transit):
 
 async def test_the_public_key_of_a_derived_pair_is_shown_for_a_context(transit):
     await transit("update", "keys/k", type="ed25519", derived=True)
-    shown = [(await transit("read", "keys/k", context=context)).data["keys"]["1"]["public_key"]
+    public_keys = [(await transit("read", "keys/k", context=context)).data["keys"]["1"]["public_key"]
              for context in ("", "YQ==", "Yg==", "YQ==")]  # fmt: skip
-    assert shown[0] == ""
-    assert shown[1] == shown[3] != shown[2]
-    assert len(base64.b64decode(shown[1])) == 32
+    assert public_keys[0] == ""
+    assert public_keys[1] == public_keys[3] != public_keys[2]
+    assert len(base64.b64decode(public_keys[1])) == 32
     with pytest.raises(InvalidRequest, match="failed to base64-decode context"):
         await transit("read", "keys/k", context="no base64!")
 
@@ -125,6 +125,6 @@ async def test_operations_on_a_missing_key_are_refused(transit):
 async def test_settings_of_an_existing_key_are_not_ignored_silently(transit):
     await transit("update", "keys/k", exportable=True)
     assert not (await transit("update", "keys/k", exportable=True, type="aes256-gcm96")).warnings
-    answer = await transit("update", "keys/k", exportable=False, derived=True)
-    assert answer.warnings == ["the key exists already, and keeps its derived, exportable"]
-    assert answer.data["exportable"]
+    response = await transit("update", "keys/k", exportable=False, derived=True)
+    assert response.warnings == ["the key exists already, and keeps its derived, exportable"]
+    assert response.data["exportable"]

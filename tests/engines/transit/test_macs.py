@@ -1,4 +1,4 @@
-"""``hmac/``, ``cmac/`` and their verification as a client sees them."""
+"""Tests for the ``hmac/`` and ``cmac/`` routes, and for verifying their MACs."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ async def test_every_kind_of_key_makes_hmacs(transit, kind):
     code = (await transit("update", "hmac/k", input=INPUT)).data["hmac"]
     key = await transit.engine.find(transit.view, "k")
     assert raw(code) == hmac.digest(key.latest.hmac_key, DATA, "sha256")
-    for given, valid in ((INPUT, True), (OTHER, False)):
-        assert (await transit("update", "verify/k", input=given, hmac=code)).data == {"valid": valid}
+    for text, valid in ((INPUT, True), (OTHER, False)):
+        assert (await transit("update", "verify/k", input=text, hmac=code)).data == {"valid": valid}
 
 
 @pytest.mark.parametrize(("path", "body"), [("/sha3-512", {}), ("", {"algorithm": "sha3-512"}),
@@ -58,47 +58,61 @@ async def test_cmacs(transit, bits):
     for path, body, length in (("", {}, 16), ("", {"mac_length": 8}, 8), ("/4", {}, 4), ("/4", {"mac_length": 8}, 4)):
         code = (await transit("update", f"cmac/k{path}", body, input=INPUT)).data["cmac"]
         assert raw(code) == full[:length]
-        for given, asked, valid in ((INPUT, length, True), (OTHER, length, False), (INPUT, 5, False)):
-            answer = await transit("update", "verify/k", input=given, cmac=code, mac_length=asked)
-            assert answer.data == {"valid": valid}
+        for text, mac_length, valid in ((INPUT, length, True), (OTHER, length, False), (INPUT, 5, False)):
+            response = await transit("update", "verify/k", input=text, cmac=code, mac_length=mac_length)
+            assert response.data == {"valid": valid}
     with pytest.raises(InvalidRequest, match="mac_length must be between 4 and 16"):
         await transit("update", "cmac/k/17", input=INPUT)
 
 
 async def test_versions_of_codes(transit):
     await transit("update", "keys/k", type="aes256-cmac")
-    codes = {what: (await transit("update", f"{what}/k", input=INPUT)).data[what] for what in ("hmac", "cmac")}
+    codes = {
+        mac_type: (await transit("update", f"{mac_type}/k", input=INPUT)).data[mac_type]
+        for mac_type in ("hmac", "cmac")
+    }
     await transit("update", "keys/k/rotate")
-    for what, code in codes.items():
-        newer = (await transit("update", f"{what}/k", input=INPUT)).data[what]
+    for mac_type, code in codes.items():
+        newer = (await transit("update", f"{mac_type}/k", input=INPUT)).data[mac_type]
         assert newer.startswith("vault:v2:")
         assert raw(newer) != raw(code)
-        assert (await transit("update", f"{what}/k", input=INPUT, key_version=1)).data[what] == code
-        assert (await transit("update", "verify/k", {what: code}, input=INPUT)).data["valid"]
-        assert not (await transit("update", "verify/k", {what: code.replace("v1", "v2")}, input=INPUT)).data["valid"]
+        assert (await transit("update", f"{mac_type}/k", input=INPUT, key_version=1)).data[mac_type] == code
+        assert (await transit("update", "verify/k", {mac_type: code}, input=INPUT)).data["valid"]
+        assert not (await transit("update", "verify/k", {mac_type: code.replace("v1", "v2")}, input=INPUT)).data[
+            "valid"
+        ]
         for wrong in (3, -1):
             with pytest.raises(InvalidRequest):
-                await transit("update", f"{what}/k", input=INPUT, key_version=wrong)
+                await transit("update", f"{mac_type}/k", input=INPUT, key_version=wrong)
 
 
 async def test_batches_of_codes(transit):
     await transit("update", "keys/k", type="aes128-cmac")
-    for what in ("hmac", "cmac"):
+    for mac_type in ("hmac", "cmac"):
         items = [{"input": INPUT, "reference": "a"}, {}, {"input": "!!"}, {"input": INPUT, "mac_length": 4}]
-        answer = await transit("update", f"{what}/k", batch_input=items)
-        assert answer.status == 200
-        good, missing, broken, other = answer.data["batch_results"]
-        assert good == {what: (await transit("update", f"{what}/k", input=INPUT)).data[what], "reference": "a"}
-        assert missing == {"error": f"missing input for {what.upper()}", "reference": ""}
+        response = await transit("update", f"{mac_type}/k", batch_input=items)
+        assert response.status == 200
+        good, missing, broken, other = response.data["batch_results"]
+        assert good == {
+            mac_type: (await transit("update", f"{mac_type}/k", input=INPUT)).data[mac_type],
+            "reference": "a",
+        }
+        assert missing == {"error": f"missing input for {mac_type.upper()}", "reference": ""}
         assert broken["error"].startswith("unable to decode input as base64")
-        assert len(raw(other[what])) == (4 if what == "cmac" else 32)
-        answer = await transit("update", "verify/k", batch_input=[
-            {"input": INPUT, what: good[what]}, {"input": OTHER, what: good[what]}, {what: good[what]},
-            {"input": INPUT, what: other[what], "mac_length": 4},
-        ])  # fmt: skip
-        found = answer.data["batch_results"]
-        assert [each["valid"] for each in found] == [True, False, False, True]
-        assert found[2]["error"] == "missing input"
+        assert len(raw(other[mac_type])) == (4 if mac_type == "cmac" else 32)
+        response = await transit(
+            "update",
+            "verify/k",
+            batch_input=[
+                {"input": INPUT, mac_type: good[mac_type]},
+                {"input": OTHER, mac_type: good[mac_type]},
+                {mac_type: good[mac_type]},
+                {"input": INPUT, mac_type: other[mac_type], "mac_length": 4},
+            ],
+        )
+        results = response.data["batch_results"]
+        assert [result["valid"] for result in results] == [True, False, False, True]
+        assert results[2]["error"] == "missing input"
 
 
 @pytest.mark.parametrize(
@@ -141,11 +155,11 @@ async def _noted(hops, work, *args):
     [("sha1", "rfc-2202-sha1"), *((f"sha2-{bits}", f"rfc-4231-sha{bits}") for bits in (224, 256, 384, 512))],
 )
 def test_hmacs_of_rfc_2202_and_4231(name, file):
-    found = [block for _, block in records(f"HMAC/{file}.txt") if "MD" in block]
-    for block in found:
+    vectors = [block for _, block in records(f"HMAC/{file}.txt") if "MD" in block]
+    for block in vectors:
         code = hmac_of(bytes.fromhex(block["Key"]), bytes.fromhex(block["Msg"]), name)
         assert code[: len(block["MD"]) // 2].hex() == block["MD"]
-    assert len(found) >= 5
+    assert len(vectors) >= 5
 
 
 def test_the_example_of_nist_for_hmac_with_sha3():
@@ -166,12 +180,12 @@ def test_hashes_that_are_refused(name, problem):
 
 @pytest.mark.parametrize("bits", [128, 256])
 def test_cmacs_of_sp_800_38b(bits):
-    found = [block for _, block in records(f"CMAC/nist-800-38b-aes{bits}.txt") if "OUTPUT" in block]
-    for block in found:
+    vectors = [block for _, block in records(f"CMAC/nist-800-38b-aes{bits}.txt") if "OUTPUT" in block]
+    for block in vectors:
         key, data = bytes.fromhex(block["KEY"]), bytes.fromhex(block["MESSAGE"])
         assert cmac_of(key, data, 0).hex() == block["OUTPUT"]
         assert cmac_of(key, data, 4).hex() == block["OUTPUT"][:8]
-    assert len(found) == 4
+    assert len(vectors) == 4
 
 
 @pytest.mark.parametrize("length", [-1, 1, 3, 17])

@@ -1,4 +1,4 @@
-"""Keys that rotate by themselves."""
+"""Tests for automatic key rotation."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def test_a_key_is_rotated_when_its_period_is_over(hourly, clock):
     await hourly.due()
     assert (await hourly.key()).latest_version == 2
     assert hourly.scheduled == {(created + 2 * _HOUR + 10, "k")}
-    await hourly.due()  # in vain
+    await hourly.due()  # not due yet, so nothing happens
     assert (await hourly.key()).latest_version == 2
 
 

@@ -1,4 +1,4 @@
-"""``sign/`` and ``verify/`` as a client sees them."""
+"""Tests for the ``sign/`` and ``verify/`` routes."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ async def test_signatures_can_be_verified(transit, kind, marshaling):
     assert signed.keys() == {"signature", "key_version"}
     assert signed["signature"].startswith("vault:v1:")
     assert signed["key_version"] == 1
-    for given, valid in ((INPUT, True), (OTHER, False)):
-        answer = await transit("update", "verify/k", options, input=given, signature=signed["signature"])
-        assert answer.data == {"valid": valid}
+    for text, valid in ((INPUT, True), (OTHER, False)):
+        response = await transit("update", "verify/k", options, input=text, signature=signed["signature"])
+        assert response.data == {"valid": valid}
 
 
 async def test_the_public_key_that_is_shown_verifies_the_signature(transit):
     for kind in KINDS:
-        shown = (await transit("update", f"keys/{kind}", type=kind)).data["keys"]["1"]["public_key"]
+        public_key = (await transit("update", f"keys/{kind}", type=kind)).data["keys"]["1"]["public_key"]
         signature = raw((await transit("update", f"sign/{kind}", input=INPUT)).data["signature"])
         if kind == "ed25519":
-            Ed25519PublicKey.from_public_bytes(base64.b64decode(shown)).verify(signature, DATA)
+            Ed25519PublicKey.from_public_bytes(base64.b64decode(public_key)).verify(signature, DATA)
             continue
-        public = load_pem_public_key(shown.encode())
+        public = load_pem_public_key(public_key.encode())
         if isinstance(public, ec.EllipticCurvePublicKey):
             public.verify(signature, DATA, ec.ECDSA(hashes.SHA256()))
         else:
@@ -68,9 +68,9 @@ async def test_the_hash_is_named_in_the_path_or_in_the_body(transit, path, body)
 
 async def test_a_hash_that_a_policy_denies_by_the_path_is_not_taken_from_the_body(transit):
     await transit("update", "keys/k", type="ecdsa-p256")
-    answer = await transit("update", "sign/k", input=INPUT, urlalgorithm="sha1")
-    assert "urlalgorithm" in answer.warnings[0]
-    assert (await transit("update", "verify/k", input=INPUT, signature=answer.data["signature"])).data["valid"]
+    response = await transit("update", "sign/k", input=INPUT, urlalgorithm="sha1")
+    assert "urlalgorithm" in response.warnings[0]
+    assert (await transit("update", "verify/k", input=INPUT, signature=response.data["signature"])).data["valid"]
 
 
 async def test_a_derived_key_signs_with_a_key_of_each_context_and_shows_it(transit):
@@ -177,10 +177,10 @@ async def test_garbage_is_not_valid_or_is_refused(transit, kind):
     for garbage in ("", "AAAA", base64.b64encode(bytes(64)).decode(), base64.b64encode(b"\xff" * 256).decode()):
         for options in ({}, {"marshaling_algorithm": "jws"}):
             try:
-                answer = await transit("update", "verify/k", options, input=INPUT, signature=f"vault:v1:{garbage}")
+                response = await transit("update", "verify/k", options, input=INPUT, signature=f"vault:v1:{garbage}")
             except InvalidRequest:
                 continue
-            assert answer.data == {"valid": False}
+            assert response.data == {"valid": False}
 
 
 async def test_an_imported_public_key_verifies_and_does_not_sign(transit):
@@ -212,20 +212,20 @@ async def test_what_takes_long_to_sign_leaves_the_event_loop(transit, monkeypatc
 async def test_batches_of_signatures(transit):
     await transit("update", "keys/k", type="ed25519", derived=True)
     items = [{"input": INPUT, "context": CONTEXT, "reference": "a"}, {"input": INPUT}, {"context": CONTEXT}]
-    answer = await transit("update", "sign/k", batch_input=items)
-    assert answer.status == 200
-    good, *bad = answer.data["batch_results"]
+    response = await transit("update", "sign/k", batch_input=items)
+    assert response.status == 200
+    good, *bad = response.data["batch_results"]
     assert good.keys() == {"signature", "key_version", "publickey", "reference"}
     assert good["reference"] == "a"
-    assert [each["key_version"] for each in bad] == [0, 0]
+    assert [result["key_version"] for result in bad] == [0, 0]
     assert "missing 'context'" in bad[0]["error"]
     assert bad[1]["error"] == "missing input"
-    answer = await transit("update", "verify/k", batch_input=[
+    response = await transit("update", "verify/k", batch_input=[
         {**items[0], "signature": good["signature"]}, {**items[0], "input": OTHER, "signature": good["signature"]},
         {"context": CONTEXT, "signature": good["signature"]}, {**items[0], "signature": "x"},
     ])  # fmt: skip
-    assert answer.status == 200
-    right, other, without, broken = answer.data["batch_results"]
+    assert response.status == 200
+    right, other, without, broken = response.data["batch_results"]
     assert right == {"valid": True, "reference": "a"}
     assert other == {"valid": False, "reference": "a"}
     assert without == {"valid": False, "error": "missing input", "reference": ""}
@@ -251,6 +251,6 @@ async def test_batches_that_are_refused(transit, items, problem):
 async def test_no_item_of_a_batch_gets_a_signature_without_its_context(transit):
     await transit("update", "keys/k", type="ed25519")
     item = {"input": INPUT, "signature_context": "YQ=="}
-    for path, given in (("sign/k", item), ("verify/k", item | {"signature": "vault:v1:AAAA"})):
-        (found,) = (await transit("update", path, batch_input=[given])).data["batch_results"]
-        assert "signature_context is not supported" in found["error"]
+    for path, batch_item in (("sign/k", item), ("verify/k", item | {"signature": "vault:v1:AAAA"})):
+        (result,) = (await transit("update", path, batch_input=[batch_item])).data["batch_results"]
+        assert "signature_context is not supported" in result["error"]

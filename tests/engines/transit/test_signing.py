@@ -1,4 +1,4 @@
-"""Signatures of one version of a key, against published vectors and against what other servers accept."""
+"""Tests for the signature schemes, against published vectors and what other servers accept."""
 
 from __future__ import annotations
 
@@ -39,19 +39,19 @@ def rsa_key():
 
 
 def test_ecdsa_agrees_with_nist_about_which_signatures_are_right():
-    """FIPS 186-3 ECDSA2VS, SigVer: in ``jws`` form r and s are what the vectors have."""
+    """FIPS 186-3 ECDSA2VS, SigVer. The ``jws`` form is r and s exactly as the vectors give them."""
     right = wrong = 0
-    for above, v in records("asymmetric/ECDSA/FIPS_186-3/SigVer.rsp", r"\[(P-\d+),(SHA-?\d+)\]"):
-        if not above or "R" not in v:
+    for heading, v in records("asymmetric/ECDSA/FIPS_186-3/SigVer.rsp", r"\[(P-\d+),(SHA-?\d+)\]"):
+        if not heading or "R" not in v:
             continue
-        curve, name = _CURVES.get(above[0]), _NAMES[above[1]]
+        curve, name = _CURVES.get(heading[0]), _NAMES[heading[1]]
         if curve is None:
             continue
         x, y, r, s = (int(v[part], 16) for part in ("Qx", "Qy", "R", "S"))
         try:
             key = ec.EllipticCurvePublicNumbers(x, y, curve).public_key()
         except ValueError:
-            continue  # no point of the curve
+            continue  # not a point on the curve
         size = (curve.key_size + 7) // 8
         expected = v["Result"].startswith("P")
         signature = r.to_bytes(size) + s.to_bytes(size)
@@ -76,8 +76,8 @@ def test_rsa_agrees_with_nist_about_which_signatures_are_right(file, algorithm):
         except ValueError:
             continue
         expected = v["Result"].startswith("P")
-        found = accepted(how(_NAMES[v["SHAAlg"]], algorithm), key, bytes.fromhex(v["S"]), bytes.fromhex(v["Msg"]))
-        assert found is expected, v
+        is_valid = accepted(how(_NAMES[v["SHAAlg"]], algorithm), key, bytes.fromhex(v["S"]), bytes.fromhex(v["Msg"]))
+        assert is_valid is expected, v
         right, wrong = right + expected, wrong + (not expected)
     assert right >= 5
     assert wrong >= 20
@@ -101,7 +101,7 @@ def test_ed25519_signs_as_published():
 
 
 def test_a_jws_of_rfc_7515():
-    """RFC 7515 appendix A.3: ES256, the signature as it stands there."""
+    """RFC 7515 appendix A.3: ES256, with the signature exactly as printed there."""
     x, y = (int.from_bytes(base64.urlsafe_b64decode(text + "=")) for text in (
         "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU", "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0"))  # fmt: skip
     key = ec.EllipticCurvePublicNumbers(x, y, ec.SECP256R1()).public_key()
@@ -210,7 +210,7 @@ def test_ecdsa_takes_what_it_can_of_a_digest_of_any_length(curve, marshaling, le
 def test_jws_signatures_of_ecdsa_have_one_length(curve, size):
     key, scheme_ = ec.generate_private_key(_CURVES[curve]), how(marshaling="jws")
     signatures = [scheme_.sign(key, b"data") for _ in range(20)]
-    assert {len(each) for each in signatures} == {size}
+    assert {len(signed) for signed in signatures} == {size}
     signature, half = signatures[0], size // 2
     longer = signature[:half] + b"\0" + signature[half:]  # the same two numbers
     for mangled in (signature[:-1], signature + b"\0", b"\0" + signature, longer, b""):

@@ -13,8 +13,8 @@ async def test_hashes(transit, name):
     body = {"input": base64.b64encode(b"data").decode()}
     expected = hashlib.new(HASHES[name], b"data").digest()
     assert (await transit("update", f"hash/{name}", body)).data == {"sum": expected.hex()}
-    answer = await transit("update", "hash", body, algorithm=name, format="base64")
-    assert answer.data == {"sum": base64.b64encode(expected).decode()}
+    response = await transit("update", "hash", body, algorithm=name, format="base64")
+    assert response.data == {"sum": base64.b64encode(expected).decode()}
 
 
 @pytest.mark.parametrize(
@@ -27,9 +27,9 @@ async def test_hashes_that_are_refused(transit, body):
 
 @pytest.mark.parametrize(("path", "size"), [("", 32), ("/8", 8), ("/all", 32), ("/platform/8", 8)])
 async def test_random_bytes(transit, path, size):
-    found = [(await transit("update", f"random{path}", drbg=drbg)).data["random_bytes"] for drbg in ("", "hmacdrbg")]
-    assert [len(base64.b64decode(each)) for each in found] == [size, size]
-    assert found[0] != found[1]
+    values = [(await transit("update", f"random{path}", drbg=drbg)).data["random_bytes"] for drbg in ("", "hmacdrbg")]
+    assert [len(base64.b64decode(value)) for value in values] == [size, size]
+    assert values[0] != values[1]
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Encrypting with keys that do not exist."""
+"""Tests for creating keys implicitly on first encryption (upsert)."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ _A = "YQ=="
 async def test_a_key_is_made_for_the_first_ciphertext(transit, body, made):
     assert not await transit.exists("encrypt/k")
     sealed = await transit.encrypt(b"secret", **body)
-    shown = (await transit("read", "keys/k")).data
-    assert {name: shown[name] for name in made} == made
+    key_data = (await transit("read", "keys/k")).data
+    assert {name: key_data[name] for name in made} == made
     assert await transit.exists("encrypt/k")
     context = {"context": body["context"]} if "context" in body else {}
     assert await transit.decrypt(sealed, **context) == b"secret"

@@ -1,4 +1,4 @@
-"""The plugin for Cassandra, with its driver and a server that stands in for the real one."""
+"""Tests for the Cassandra plugin, with the real driver and a fake server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SETTINGS = {"hosts": HOST, "port": PORT, "username": "root", "password": "hunter
 
 
 class Session:
-    """Stands in for the driver's session, and keeps the statements."""
+    """A fake driver session that records statements."""
 
     def __init__(self) -> None:
         self.statements: list[str] = []
@@ -34,8 +34,8 @@ class Session:
 
 @pytest.fixture
 def ring():
-    with cassandra.Cassandra() as found:
-        yield found
+    with cassandra.Cassandra() as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ class TestCassandra(ConformanceWithStatements):
 
 
 async def test_a_root_user_who_may_not_read_roles(ring, server, create):
-    """As the documentation of Vault creates it: see what a real Cassandra 5.0 answers in ``few_rights``."""
+    """Vault's documentation creates such a root user. The fake returns the same errors as a real Cassandra 5.0."""
     ring.few_rights = True
     await server.verify()
     assert not await server.exists("someone")
@@ -76,7 +76,7 @@ async def test_a_root_user_who_may_not_read_roles(ring, server, create):
 async def test_a_user_is_removed_although_a_replica_does_not_know_it_yet(ring, server, create):
     await server.create(create, "someone", Credential("password"), 0)
     late = ring.replicas[0].pop("someone")
-    with pytest.raises(DatabaseFailed, match="doesn't exist"):  # so Caveau tries again later
+    with pytest.raises(DatabaseFailed, match="doesn't exist"):  # so Caveau retries later
         await server.drop((), "someone")
     ring.replicas[0]["someone"] = late
     await server.drop((), "someone")
@@ -90,7 +90,7 @@ async def test_each_statement_is_sent_alone(monkeypatch):
     grant = "CREATE USER {{username}} WITH PASSWORD '{{password}}'; -- a;b\nGRANT SELECT ON ';' TO '{{username}}';"
     await server.create([grant], "a;--", Credential("it's; $$"), 0)
     await server.drop((), "a;--")
-    assert [each.strip() for each in session.statements] == [
+    assert [statement.strip() for statement in session.statements] == [
         "CREATE USER 'a;--' WITH PASSWORD 'it''s; $$'",
         "-- a;b\nGRANT SELECT ON ';' TO 'a;--'",
         "DROP USER 'a;--'",
@@ -101,7 +101,7 @@ async def test_each_statement_is_sent_alone(monkeypatch):
 
 async def test_a_session_ends_after_its_last_statement(monkeypatch):
     """Otherwise, creating a user would fail if the root password was changed at the same time."""
-    started, going_on = threading.Event(), threading.Event()
+    started, proceed = threading.Event(), threading.Event()
 
     class Slow(Session):
         ended = False
@@ -112,7 +112,7 @@ async def test_a_session_ends_after_its_last_statement(monkeypatch):
 
         def execute(self, statement):
             started.set()
-            going_on.wait(10)
+            proceed.wait(10)
             assert not self.ended
             return super().execute(statement)
 
@@ -122,7 +122,7 @@ async def test_a_session_ends_after_its_last_statement(monkeypatch):
     creation = asyncio.create_task(server.create(["CREATE USER {{username}}"], "someone", Credential("pass"), 0))
     await asyncio.to_thread(started.wait, 10)
     await server.close()
-    going_on.set()
+    proceed.set()
     await creation
     assert session.ended
 

@@ -1,4 +1,4 @@
-"""The plugin for Elasticsearch and OpenSearch, on a stand-in that has the parts of both security APIs that it uses."""
+"""Tests for the Elasticsearch and OpenSearch plugin, against a fake of the parts of both security APIs that it uses."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ CREATE = orjson.dumps({"elasticsearch_role_definition": RIGHTS}).decode()
 
 
 class StandIn:
-    """``users`` and ``roles`` by name, as the database has them. It refuses what the real ones refuse: names and
-    passwords that break their rules, other media types, and in OpenSearch a change during another one. The root user
-    has only the privilege ``manage_security`` in Elasticsearch, and others have no rights."""
+    """A fake Elasticsearch or OpenSearch server that stores ``users`` and ``roles`` by name.
+
+    Like the real ones, it rejects invalid names and passwords, other media types and, in OpenSearch, concurrent
+    changes. In Elasticsearch the root user has only the privilege ``manage_security``. Other users have no privileges.
+    """
 
     def __init__(self, product: str) -> None:
         self.opensearch = product == "OpenSearch"
@@ -29,8 +31,8 @@ class StandIn:
         self.roles: dict[str, object] = {}
         self.versions = {"internalusers": 0, "roles": 0}
         self.conflicts = 0
-        self.meeting: asyncio.Barrier | None = None  # where the next changes wait for each other
-        self.busy = 0  # how many of the next requests are too many
+        self.meeting: asyncio.Barrier | None = None  # makes the next changes overlap
+        self.busy = 0  # the number of upcoming requests that get a 429
 
     async def answer(self, request: web.BaseRequest) -> web.Response:
         return await self.reply(request)
@@ -60,43 +62,47 @@ class StandIn:
         if path == "_authenticate":
             return web.json_response({})
         kind, name, rest = (*path.split("/", 2), "")[:3]
-        place = {"user": self.users, "role": self.roles}[kind]
-        wanted = orjson.loads(body) if body else {}
-        if len(wanted.get("password", "long enough")) < 6 or not name.isascii():
+        collection = {"user": self.users, "role": self.roles}[kind]
+        payload = orjson.loads(body) if body else {}
+        if len(payload.get("password", "long enough")) < 6 or not name.isascii():
             return web.json_response(
                 {"error": {"reason": "Validation Failed", "type": "validation_exception"}}, status=400
             )
         if rest == "_password":
-            if name not in place:
+            if name not in collection:
                 return web.json_response({"error": {"reason": "user must exist"}}, status=400)
-            place[name] |= wanted
+            collection[name] |= payload
             return web.json_response({})
         if request.method in ("PUT", "POST"):
-            place[name] = wanted
+            collection[name] = payload
             return web.json_response({kind: {"created": True}})
-        if name not in place:
+        if name not in collection:
             return web.json_response({"found": False} if request.method == "DELETE" else {}, status=404)
         if request.method == "DELETE":
-            del place[name]
+            del collection[name]
             return web.json_response({"found": True})
-        return web.json_response({name: place[name]})
+        return web.json_response({name: collection[name]})
 
     async def of_opensearch(self, request: web.BaseRequest, body: bytes) -> web.Response:
         path = request.path.removeprefix("/_plugins/_security/")
         if path == "authinfo":
             return web.json_response({})
         kind, name = path.removeprefix("api/").split("/", 1)
-        place = {"internalusers": self.users, "roles": self.roles}[kind]
-        if request.method != "PUT" and name not in place:
+        collection = {"internalusers": self.users, "roles": self.roles}[kind]
+        if request.method != "PUT" and name not in collection:
             return web.json_response({"status": "NOT_FOUND", "message": f"{kind} '{name}' not found."}, status=404)
         if request.method == "GET":
-            return web.json_response({name: place[name]})
-        wanted = orjson.loads(body) if body else {}
-        changes = {each["path"][1:]: each["value"] for each in wanted} if request.method == "PATCH" else wanted
+            return web.json_response({name: collection[name]})
+        payload = orjson.loads(body) if body else {}
+        changes = (
+            {operation["path"][1:]: operation["value"] for operation in payload}
+            if request.method == "PATCH"
+            else payload
+        )
         if len(changes.get("password", "long enough")) < 8:
             return web.json_response({"status": "error", "reason": "Weak password"}, status=400)
         seen = self.versions[kind]
-        if self.meeting is not None:  # it reads the document with all users, and writes it back
+        if self.meeting is not None:  # OpenSearch reads the document with all users, and writes it back
             await self.meeting.wait()
             self.meeting = None
         if self.versions[kind] != seen:
@@ -105,19 +111,19 @@ class StandIn:
             return web.json_response({"status": "CONFLICT", "message": text}, status=409)
         self.versions[kind] += 1
         if request.method == "DELETE":
-            del place[name]
+            del collection[name]
         else:
-            place[name] = {**place[name], **changes} if request.method == "PATCH" else changes
+            collection[name] = {**collection[name], **changes} if request.method == "PATCH" else changes
         return web.json_response({"status": "OK"})
 
 
 @pytest.fixture(params=["Elasticsearch", "OpenSearch"])
 async def database(request):
-    found = StandIn(request.param)
-    server = web.Server(found.answer)
+    fake = StandIn(request.param)
+    server = web.Server(fake.answer)
     listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
-    found.url = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
-    yield found
+    fake.url = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+    yield fake
     listener.close()
     await server.shutdown()
 
@@ -149,7 +155,7 @@ class TestElasticsearch(Conformance):
 
 
 async def test_changes_at_the_same_time(database, server):
-    """Another Caveau uses the same database, and cannot wait for this one."""
+    """A second Caveau uses the same database, so the two cannot share a lock."""
     other = Elasticsearch({"url": database.url, "username": "root", "password": "First-root"})
     database.meeting = asyncio.Barrier(2)
     names = [f"user{number}" for number in range(8)]
@@ -164,13 +170,13 @@ async def test_changes_at_the_same_time(database, server):
 
 @pytest.mark.parametrize("database", ["Elasticsearch"], indirect=True)
 async def test_users_do_not_wait_for_each_other(database, server):
-    """It can take half a second for each change, and many clients ask at once."""
-    meeting, reply = asyncio.Barrier(2), database.reply
+    """Each change can take half a second, and many clients send requests concurrently."""
+    barrier, reply = asyncio.Barrier(2), database.reply
 
     async def together(request):
         if request.method == "PUT":
             async with asyncio.timeout(20):
-                await meeting.wait()
+                await barrier.wait()
         return await reply(request)
 
     database.reply = together
@@ -204,7 +210,7 @@ async def test_only_an_answer_of_the_database_tells_whether_a_password_is_right(
         await server.accepts("root", "second")
     with pytest.raises(DatabaseFailed, match="status 503") as failed:
         await server.set_credential((), "root", Credential("Other-password"))
-    assert not isinstance(failed.value, Refused)  # a proxy may have waited for the database in vain
+    assert not isinstance(failed.value, Refused)  # a proxy may have timed out while the database applied the change
 
 
 async def test_names_cannot_lead_to_another_path(server, create):

@@ -1,4 +1,4 @@
-"""The plugin for InfluxDB 1.x, on a real one."""
+"""Tests for the InfluxDB 1.x plugin, against a real server."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class TestInfluxDb(ConformanceWithStatements):
     plugin, change = "influxdb-database-plugin", rb"SET\+PASSWORD"
     harmless = "SHOW DATABASES"
 
-    @pytest.mark.parametrize("text", ["".join(NASTY)])  # each password takes the database long
+    @pytest.mark.parametrize("text", ["".join(NASTY)])  # the database is slow to hash each password
     async def test_special_characters_are_only_characters(self, server, create, text):
         await super().test_special_characters_are_only_characters(server, create, text)
 
@@ -59,12 +59,12 @@ async def test_a_user_has_the_rights_of_its_role_until_its_lease_ends(database):
     async def call(op, path, **data):
         return await server.call(op, f"database/{path}", data)
 
-    def ask(user, query, name):
-        """What the database answers to an application."""
-        asked = urlencode({"u": user["username"], "p": user["password"], "db": name, "q": query}).encode()
+    def query_status(user, query, name):
+        """Run a query as ``user``, and return the HTTP status."""
+        params = urlencode({"u": user["username"], "p": user["password"], "db": name, "q": query}).encode()
         try:
-            with urlopen(f"http://127.0.0.1:{database.settings['port']}/query?{asked.decode()}") as answer:
-                return answer.status
+            with urlopen(f"http://127.0.0.1:{database.settings['port']}/query?{params.decode()}") as response:
+                return response.status
         except HTTPError as error:
             with error:
                 return error.code
@@ -75,10 +75,10 @@ async def test_a_user_has_the_rights_of_its_role_until_its_lease_ends(database):
     await call("update", "roles/read-shop", db_name="metrics", creation_statements=statements)
     user = (await call("read", "creds/read-shop")).data
     assert re.fullmatch(r"v_root_read_shop_[a-z0-9]{20}_\d+", user["username"])
-    assert await asyncio.to_thread(ask, user, "SHOW MEASUREMENTS", "shop") == 200
-    assert await asyncio.to_thread(ask, user, "SHOW MEASUREMENTS", "other") == 403
+    assert await asyncio.to_thread(query_status, user, "SHOW MEASUREMENTS", "shop") == 200
+    assert await asyncio.to_thread(query_status, user, "SHOW MEASUREMENTS", "other") == 403
     await server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
-    assert await asyncio.to_thread(ask, user, "SHOW MEASUREMENTS", "shop") == 401
+    assert await asyncio.to_thread(query_status, user, "SHOW MEASUREMENTS", "shop") == 401
     await server.seal()
 
 
@@ -116,11 +116,11 @@ async def test_a_server_with_very_many_users(server, create):
 
 async def test_a_server_that_is_gone_is_named():
     host, _, port = NOWHERE.partition(":")
-    gone = InfluxDb({"host": host, "port": port, "username": "a", "password": "hunter2", "tls": False})
+    unreachable = InfluxDb({"host": host, "port": port, "username": "a", "password": "hunter2", "tls": False})
     with pytest.raises(DatabaseFailed, match=f"InfluxDB at {NOWHERE}") as failed:
-        await gone.verify()
+        await unreachable.verify()
     assert "hunter2" not in str(failed.value)
-    await gone.close()
+    await unreachable.close()
 
 
 @pytest.mark.parametrize(

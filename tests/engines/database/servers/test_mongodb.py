@@ -1,4 +1,4 @@
-"""The plugin for MongoDB, on a real one. What needs a replica set goes to a stand-in for the driver."""
+"""Tests for the MongoDB plugin, against a real server. Tests that need a replica set use a fake driver."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ CREATE = '{"db": "shop", "roles": [{"role": "readWrite"}, {"role": "read", "db":
 
 
 class StandIn:
-    """A client of a replica set with these ``users``: their passwords and roles, by database and name.
+    """A fake replica set client. ``users`` maps a database and a user name to the password and roles.
 
-    ``elections``: how many of the next commands reach a member that is not the primary any more. ``lagging``: whether
-    only the primary has the result of a command in time.
+    ``elections`` is the number of upcoming commands that reach a member that is no longer the primary. If ``lagging``
+    is set, writes time out waiting for replication.
     """
 
     users: dict
@@ -67,23 +67,23 @@ class StandIn:
         if shared.elections:
             shared.elections -= 1
             raise NotPrimaryError("not primary", {"code": 10107})
-        answer = self.run(command, {"users": [{"user": name, "db": place} for place, name in self.users]})
+        response = self.run(command, {"users": [{"user": name, "db": database} for database, name in self.users]})
         if "writeConcern" in command:
             assert command["writeConcern"]["w"] == "majority"
             if self.lagging:
-                answer["writeConcernError"] = {"code": 64, "errmsg": "waiting for replication timed out"}
-        return answer
+                response["writeConcernError"] = {"code": 64, "errmsg": "waiting for replication timed out"}
+        return response
 
-    def run(self, command, everybody):
-        name = next((command[each] for each in ("createUser", "updateUser", "dropUser") if each in command), "")
+    def run(self, command, all_users):
+        name = next((command[key] for key in ("createUser", "updateUser", "dropUser") if key in command), "")
         user = self.database, name
         if "createUser" in command and user in self.users:
             raise OperationFailure(f"User {name} already exists", 51003)
         if ("updateUser" in command or "dropUser" in command) and user not in self.users:
             raise OperationFailure(f"Could not find user {name}", 11)
         match command:
-            case {"usersInfo": {"forAllDBs": True}, "filter": {"user": wanted}}:
-                return {"users": [each for each in everybody["users"] if each["user"] == wanted], "ok": 1}
+            case {"usersInfo": {"forAllDBs": True}, "filter": {"user": username}}:
+                return {"users": [entry for entry in all_users["users"] if entry["user"] == username], "ok": 1}
             case {"createUser": _, "pwd": str(password), "roles": list(roles)} if password:
                 self.users[user] = [password, roles]
             case {"updateUser": _, "pwd": str(password)} if password:
@@ -99,9 +99,9 @@ class StandIn:
 
 @pytest.fixture
 def users(monkeypatch):
-    found = {("admin", "root"): ["first", []]}
-    monkeypatch.setattr(pymongo, "AsyncMongoClient", type("AsyncMongoClient", (StandIn,), {"users": found}))
-    return found
+    users = {("admin", "root"): ["first", []]}
+    monkeypatch.setattr(pymongo, "AsyncMongoClient", type("AsyncMongoClient", (StandIn,), {"users": users}))
+    return users
 
 
 @pytest.fixture
@@ -141,17 +141,17 @@ async def test_a_root_user_of_one_database(database):
     admin = MongoDb(database.settings)
     await admin.create(['{"db": "shop", "roles": ["userAdmin"]}'], "keeper", Credential("first"), 0)
     url = database.settings["connection_url"] + "shop"
-    keeper = MongoDb({"connection_url": url, "username": "keeper", "password": "first"})
+    user_admin = MongoDb({"connection_url": url, "username": "keeper", "password": "first"})
     for statements in ([], ['{"db": "shop"}']):
-        await keeper.create(['{"db": "shop", "roles": ["read"]}'], "till", Credential("old"), 0)
-        await keeper.set_credential((), "till", Credential("new"))
-        assert await keeper.accepts("till", "new")
-        await keeper.drop(statements, "till")
+        await user_admin.create(['{"db": "shop", "roles": ["read"]}'], "till", Credential("old"), 0)
+        await user_admin.set_credential((), "till", Credential("new"))
+        assert await user_admin.accepts("till", "new")
+        await user_admin.drop(statements, "till")
         assert not await admin.exists("till")
     with pytest.raises(Refused):
-        await keeper.exists("caveau")
+        await user_admin.exists("caveau")
     await admin.drop((), "keeper")
-    for server in (admin, keeper):
+    for server in (admin, user_admin):
         await server.close()
 
 
@@ -164,7 +164,7 @@ async def test_a_command_during_an_election_is_repeated(server, create, users, m
 async def test_a_user_that_could_come_back_is_not_removed_yet(server, create, monkeypatch):
     monkeypatch.setattr(StandIn, "lagging", True)
     await server.create(create, "someone", Credential("password"), 0)
-    with pytest.raises(DatabaseFailed, match="waiting for replication"):  # so Caveau tries again later
+    with pytest.raises(DatabaseFailed, match="waiting for replication"):  # so Caveau retries later
         await server.drop((), "someone")
 
 
@@ -173,7 +173,7 @@ async def test_a_user_from_the_settings_and_none(users):
     users["admin", ""] = ["", []]  # a server without access control
     server = MongoDb({"connection_url": "mongodb://db.example/", "write_concern": '{"wmode": "majority", "a": 1}'})
     await server.verify()
-    assert [each.partition(" ")[0] for each in server.warnings] == ["connection_url", "write_concern:"]
+    assert [warning.partition(" ")[0] for warning in server.warnings] == ["connection_url", "write_concern:"]
 
 
 async def test_a_user_has_the_roles_of_its_database_until_its_lease_ends(users):
@@ -256,11 +256,11 @@ def test_settings_that_are_refused(settings, message):
 
 async def test_a_server_that_is_gone_is_named(monkeypatch):
     monkeypatch.setitem(mongodb._LIMITS, "serverSelectionTimeoutMS", 100)
-    gone = await asyncio.to_thread(MongoDb, {"connection_url": f"mongodb://a:hunter2@{NOWHERE}/admin"})
+    unreachable = await asyncio.to_thread(MongoDb, {"connection_url": f"mongodb://a:hunter2@{NOWHERE}/admin"})
     with pytest.raises(DatabaseFailed, match=f"MongoDB at {NOWHERE}") as failed:
-        await gone.verify()
+        await unreachable.verify()
     assert "hunter2" not in str(failed.value)
-    await gone.close()
+    await unreachable.close()
 
 
 @pytest.mark.parametrize("allowed", [True, False])

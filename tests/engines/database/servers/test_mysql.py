@@ -1,4 +1,4 @@
-"""The plugin for MySQL, on a real MariaDB or MySQL."""
+"""Tests for the MySQL plugin, against a real MariaDB or MySQL server."""
 
 from __future__ import annotations
 
@@ -59,27 +59,27 @@ async def test_a_user_ends_with_its_lease_and_passwords_rotate(database):
     settings = {"plugin_name": "mysql-database-plugin", "allowed_roles": "*", **database.settings}
     await server.call("update", "database/config/my", settings)
     await server.call("update", "database/roles/web", {"db_name": "my", "creation_statements": CREATE})
-    answer = await server.call("read", "database/creds/web")
-    user = answer.data["username"], answer.data["password"]
+    response = await server.call("read", "database/creds/web")
+    user = response.data["username"], response.data["password"]
     await asyncio.to_thread(database.login, *user)
     static = {"db_name": "my", "username": user[0], "rotation_period": "1h"}
     await server.call("update", "database/static-roles/app", static)
-    shown = (await server.call("read", "database/static-creds/app")).data
-    await asyncio.to_thread(database.login, shown["username"], shown["password"])
-    await server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+    creds = (await server.call("read", "database/static-creds/app")).data
+    await asyncio.to_thread(database.login, creds["username"], creds["password"])
+    await server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
     with pytest.raises(pymysql.OperationalError):
-        await asyncio.to_thread(database.login, shown["username"], shown["password"])
+        await asyncio.to_thread(database.login, creds["username"], creds["password"])
     await server.seal()
 
 
 async def test_a_lease_is_renewed_although_its_statements_are_for_another_database(server, caplog):
-    """Vault never runs them, so nobody has noticed the mistake."""
+    """Vault never runs these statements, so existing roles can have this mistake unnoticed."""
     await server.extend(["""ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"""], "someone", time.time() + HOUR)
     assert "someone is renewed, but its renew_statements have failed: MySQL at 127.0.0.1" in caplog.text
 
 
 async def test_a_root_user_who_may_not_look_at_users(database):
-    """As the documentation of Vault creates it. MariaDB shows it no users at all, and MySQL their hosts."""
+    """Vault's documentation creates such a root user. MariaDB shows it no users at all, and MySQL only their hosts."""
     await MySql(database.settings)._run([
         "CREATE DATABASE own", "CREATE USER keeper@'%' IDENTIFIED BY 'first'",
         "GRANT CREATE USER ON *.* TO keeper@'%'",
@@ -91,23 +91,23 @@ async def test_a_root_user_who_may_not_look_at_users(database):
     await server.call("update", "database/config/my", settings)
     create = CREATE.replace("mysql.*", "own.*")
     await server.call("update", "database/roles/web", {"db_name": "my", "creation_statements": create})
-    answer = await server.call("read", "database/creds/web")
-    user = answer.data["username"], answer.data["password"]
+    response = await server.call("read", "database/creds/web")
+    user = response.data["username"], response.data["password"]
     await asyncio.to_thread(database.login, *user)
-    await server.call("update", "sys/leases/revoke", {"lease_id": answer.lease_id, "sync": True})
+    await server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
     with pytest.raises(pymysql.OperationalError):
         await asyncio.to_thread(database.login, *user)
 
     static = {"db_name": "my", "username": "till", "rotation_period": "1h"}
     await server.call("update", "database/static-roles/till", static)
-    shown = (await server.call("read", "database/static-creds/till")).data
-    await asyncio.to_thread(database.login, "till", shown["password"])
+    creds = (await server.call("read", "database/static-creds/till")).data
+    await asyncio.to_thread(database.login, "till", creds["password"])
 
     await server.call("update", "database/config/my", settings | {"username_template": "till"})
-    known = "the user 'till' exists" if database.is_mysql else "may not look whether the user 'till' exists"
-    with pytest.raises(InvalidRequest, match=known):
+    message = "the user 'till' exists" if database.is_mysql else "may not look whether the user 'till' exists"
+    with pytest.raises(InvalidRequest, match=message):
         await server.call("read", "database/creds/web")
-    await asyncio.to_thread(database.login, "till", shown["password"])
+    await asyncio.to_thread(database.login, "till", creds["password"])
     await server.seal()
 
 
@@ -208,22 +208,22 @@ async def test_users_can_be_created_while_the_root_password_changes(database):
 
 async def test_a_password_is_not_sent_without_the_tls_that_was_asked_for(database):
     async def strip(reader, writer):
-        """Greet as the server does, but without the flag for TLS, as somebody in between could."""
-        there, back = await asyncio.open_connection("127.0.0.1", database.port)
-        greeting = bytearray(await there.read(4096))
-        back.close()
-        await back.wait_closed()
-        flags = greeting.index(0, 5) + 14  # after the version, the number of the thread and 8 random bytes
+        """Relay the server's greeting without the TLS flag, as a man in the middle could."""
+        upstream_reader, upstream_writer = await asyncio.open_connection("127.0.0.1", database.port)
+        greeting = bytearray(await upstream_reader.read(4096))
+        upstream_writer.close()
+        await upstream_writer.wait_closed()
+        flags = greeting.index(0, 5) + 14  # after the version, the thread ID and 8 random bytes
         greeting[flags + 1] &= ~0x08
         writer.write(greeting)
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
         await writer.wait_closed()
-        received.set_result(answer)
+        received.set_result(response)
 
     received = asyncio.get_running_loop().create_future()
-    async with await asyncio.start_server(strip, "127.0.0.1", 0) as between:
-        url = f"a:b@tcp(127.0.0.1:{between.sockets[0].getsockname()[1]})/?tls=skip-verify"
+    async with await asyncio.start_server(strip, "127.0.0.1", 0) as proxy:
+        url = f"a:b@tcp(127.0.0.1:{proxy.sockets[0].getsockname()[1]})/?tls=skip-verify"
         with pytest.raises(DatabaseFailed, match="SSL is required"):
             await MySql({"connection_url": url}).verify()
         assert await received == b""
@@ -231,7 +231,7 @@ async def test_a_password_is_not_sent_without_the_tls_that_was_asked_for(databas
 
 async def test_a_user_logs_in_with_a_certificate(database, tmp_path):
     server = Server()
-    server.clock.now = time.time()  # the database looks at the dates of the certificate
+    server.clock.now = time.time()  # the database checks the certificate's validity period
     await server.start(("database",))
     settings = {"plugin_name": "mysql-database-plugin", "allowed_roles": "*", **database.settings}
     await server.call("update", "database/config/my", settings)
@@ -273,14 +273,14 @@ async def test_every_form_of_an_address(database):
 async def test_the_root_user_logs_in_with_a_certificate(database):
     subject = "/CN=certified root"
     await MySql(database.settings)._run([f"CREATE USER certified@'%' REQUIRE SUBJECT '{subject}'"])
-    authority, pair = database.authority, await asyncio.to_thread(database.authority.issue, "certified root")
-    shown = await asyncio.to_thread(lambda: pair.cert.read_text() + pair.key.read_text())
-    trusted = await asyncio.to_thread(authority.pem.read_text)
+    ca, pair = database.authority, await asyncio.to_thread(database.authority.issue, "certified root")
+    pem_bundle = await asyncio.to_thread(lambda: pair.cert.read_text() + pair.key.read_text())
+    trusted = await asyncio.to_thread(ca.pem.read_text)
     settings = {"connection_url": f"certified@tcp(127.0.0.1:{database.port})/", "tls_ca": trusted}
-    own = {**settings, "tls_certificate_key": shown}
-    await (await asyncio.to_thread(MySql, {**own, "tls_server_name": "localhost"})).verify()
+    with_certificate = {**settings, "tls_certificate_key": pem_bundle}
+    await (await asyncio.to_thread(MySql, {**with_certificate, "tls_server_name": "localhost"})).verify()
     with pytest.raises(DatabaseFailed, match="Hostname mismatch"):
-        await (await asyncio.to_thread(MySql, {**own, "tls_server_name": "db.example"})).verify()
+        await (await asyncio.to_thread(MySql, {**with_certificate, "tls_server_name": "db.example"})).verify()
     with pytest.raises(DatabaseFailed, match="Access denied"):
         await MySql(settings).verify()
     with pytest.raises(InvalidRequest, match="tls_certificate_key must contain"):
@@ -318,8 +318,8 @@ def test_addresses_that_are_refused(url, message):
 
 
 async def test_the_rights_that_the_manual_names_are_enough(database):
-    rights = re.search(r"## MySQL.*?```sql\n(.*?)```", MANUAL, re.DOTALL)[1].replace("caveau@", "documented@")
-    await MySql(database.settings)._run(["CREATE DATABASE shop", rights])
+    grants = re.search(r"## MySQL.*?```sql\n(.*?)```", MANUAL, re.DOTALL)[1].replace("caveau@", "documented@")
+    await MySql(database.settings)._run(["CREATE DATABASE shop", grants])
     server = MySql({**database.settings, "username": "documented", "password": "first"})
     grant = "GRANT SELECT, INSERT ON shop.* TO '{{name}}'@'%'"
     await server.create([CREATE.partition(";")[0], grant], "someone", Credential("pass"), 0)
@@ -331,8 +331,8 @@ async def test_the_rights_that_the_manual_names_are_enough(database):
 
 
 async def test_a_database_that_hangs_leaves_threads_for_the_server(monkeypatch):
-    answer = threading.Event()
-    monkeypatch.setattr(MySql, "_work", lambda *_: answer.wait(120))
+    release = threading.Event()
+    monkeypatch.setattr(MySql, "_work", lambda *_: release.wait(120))
     server = MySql({"connection_url": "a:b@tcp(127.0.0.1:3306)/"})
     waiting = [asyncio.create_task(server.accepts("a", "b")) for _ in range(40)]
     await asyncio.sleep(0)
@@ -340,12 +340,12 @@ async def test_a_database_that_hangs_leaves_threads_for_the_server(monkeypatch):
         async with asyncio.timeout(60):
             await asyncio.to_thread(str)
     finally:
-        answer.set()
+        release.set()
     await asyncio.gather(*waiting)
 
 
 async def test_addresses_that_cannot_exist():
     with pytest.raises(InvalidRequest, match="at most 65535"):
         MySql({"connection_url": "a:b@tcp(127.0.0.1:99999)/"})
-    with pytest.raises(DatabaseFailed, match=r"MySQL at a\.\.b"):  # refused before any lookup
+    with pytest.raises(DatabaseFailed, match=r"MySQL at a\.\.b"):  # rejected before any DNS lookup
         await MySql({"connection_url": "a:b@tcp(a..b)/"}).verify()

@@ -1,4 +1,4 @@
-"""PostgreSQL behind a real PgBouncer, in the mode that gives each transaction another connection."""
+"""Tests for PostgreSQL behind a real PgBouncer in transaction pooling mode."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_many_users_at_once(server):
 
 @pytest.mark.parametrize("moment", ["before", "after"])
 async def test_an_interrupted_change_of_the_root_password_heals(databases, pooler, monkeypatch, moment):
-    """``moment``: whether the database has the new password when the change is interrupted."""
+    """``moment`` is whether the interruption comes before or after the database gets the new password."""
     url = f"postgres://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{pooler}/postgres"
     await databases("update", "config/pg", connection_url=url)
     real = PostgreSql.set_credential
@@ -76,7 +76,7 @@ async def test_an_interrupted_change_of_the_root_password_heals(databases, poole
 
 @pytest.fixture
 def unlearning(postgresql):
-    """A PgBouncer that knows the passwords in a file, and no others."""
+    """The port of a PgBouncer that reads passwords only from a static file."""
     postgresql.psql("CREATE ROLE listed LOGIN CREATEROLE PASSWORD 'first'")
     try:
         with pgbouncer(postgresql, {"listed": "first"}) as port:

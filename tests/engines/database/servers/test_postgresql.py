@@ -1,4 +1,4 @@
-"""The plugin for PostgreSQL, on a real one."""
+"""Tests for the PostgreSQL plugin, against a real server."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def test_users_with_the_rights_of_the_root_user_are_removed(databases, pos
     url = postgresql.url("postgres", "{{username}}", "{{password}}")
     server = PostgreSql({"connection_url": url, "username": databases.root, "password": "first"})
     ((version,),) = await databases.sql("SHOW server_version_num")
-    is_new = int(version) >= 160000  # where nobody can grant himself to others
+    is_new = int(version) >= 160000  # from version 16 on, a role cannot grant itself to others
     for group in (databases.root, '"the group"'):
         with pytest.raises(Refused, match="permission denied") if is_new else contextlib.nullcontext():
             await server.create([CREATE, f"GRANT {group} TO heir"], "heir", Credential("pass"), time.time() + HOUR)
@@ -183,7 +183,7 @@ async def test_rights_can_change_in_several_transactions_at_once(databases, post
         creation = asyncio.create_task(server.create(grant, "last", Credential("pass"), time.time() + HOUR))
         while not await other.fetchval("SELECT count(*) FROM pg_locks WHERE NOT granted"):
             assert not creation.done()
-        async with asyncio.timeout(20):  # users with other rights do not wait
+        async with asyncio.timeout(20):  # users with other grants are not blocked
             await server.create([CREATE], "other", Credential("pass"), time.time() + HOUR)
     await creation
     await asyncio.gather(*(server.drop((), name) for name in [*names, "first", "last", "other"]))

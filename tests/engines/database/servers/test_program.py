@@ -1,4 +1,4 @@
-"""Databases that a program made for Vault manages. In this one, users are files with their passwords."""
+"""Tests for external database plugins. The test plugin stores each user as a file that contains the password."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from caveau.tests.plugins.building import rooms
 from caveau.tests.server.conftest import Authority
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")  # the program takes half a second to start
+pytestmark = pytest.mark.asyncio(loop_scope="module")  # the plugin takes half a second to start
 
 _numbers = count()
 
@@ -33,7 +33,7 @@ def program():
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
 async def server(program):
-    """All tests share it, so that the program has to start only once."""
+    """A server that all tests share, so that the plugin starts only once."""
     path = Path(program.path)
     server = await Server(plugin_directory=str(path.parent)).start()
     registration = {"command": path.name, "sha256": program.sha256, "args": ["database"]}
@@ -49,7 +49,7 @@ def programs(server):
 
 
 class Files:
-    """What tests do with the server and the database. Each test has a mount of its own."""
+    """Test harness for the server and the file-based database. Each test gets its own mount."""
 
     def __init__(self, server, folder):
         self.server, self.folder, self.point = server, folder, f"files{next(_numbers)}"
@@ -58,7 +58,7 @@ class Files:
         return await self.server.call(op, f"{self.point}/{path}", data)
 
     async def users(self):
-        """The credentials of all users but the root user."""
+        """Return the credentials of all users except the root user."""
 
         def read():
             return {file.name: file.read_text() for file in self.folder.iterdir() if file.name not in ("root", "hung")}
@@ -77,12 +77,12 @@ def folder(tmp_path):
 
 @pytest_asyncio.fixture(loop_scope="module")
 async def files(server, folder):
-    found = Files(server, folder)
-    await server.call("update", f"sys/mounts/{found.point}", {"type": "database"})
+    harness = Files(server, folder)
+    await server.call("update", f"sys/mounts/{harness.point}", {"type": "database"})
     root = {"username": "root", "password": "first"}
-    await found("update", "config/files", plugin_name="folder", allowed_roles="*", folder=str(folder), **root)
-    await found("update", "roles/app", db_name="files")
-    return found
+    await harness("update", "config/files", plugin_name="folder", allowed_roles="*", folder=str(folder), **root)
+    await harness("update", "roles/app", db_name="files")
+    return harness
 
 
 async def test_a_user_exists_until_its_lease_ends(files):
@@ -104,9 +104,9 @@ async def test_the_program_checks_its_settings(files):
     assert "hunter2" not in str(refused.value)
     others = {"port": 6379, "ratio": 1.5, "tls": False, "note": "", "hosts": ["a", None, {"b": True}]}
     await files("update", "config/other", plugin_name="folder", verify_connection=False, **wrong, **others)
-    shown = (await files("read", "config/other")).data["connection_details"]
+    details = (await files("read", "config/other")).data["connection_details"]
     del wrong["password"]
-    assert shown == {**wrong, **others, "supported_credential_types": [*TYPES]}
+    assert details == {**wrong, **others, "supported_credential_types": [*TYPES]}
 
 
 async def test_users_are_created_while_the_root_password_changes(files):
@@ -156,15 +156,15 @@ async def test_certificates_instead_of_passwords(files, authority):
 
 async def test_a_program_with_the_name_of_an_own_plugin_manages_new_connections(files, program):
     name = "redis-database-plugin"
-    own = {"host": NOWHERE, "username": "root", "password": "first", "verify_connection": False}
-    await files("update", "config/old", plugin_name=name, **own)
+    builtin_settings = {"host": NOWHERE, "username": "root", "password": "first", "verify_connection": False}
+    await files("update", "config/old", plugin_name=name, **builtin_settings)
     registration = {"command": Path(program.path).name, "sha256": program.sha256, "args": ["database"]}
     await files.server.call("update", f"sys/plugins/catalog/database/{name}", {**registration, "version": "1.0.0"})
-    await files("update", "config/old", plugin_name=name, **own)
+    await files("update", "config/old", plugin_name=name, **builtin_settings)
     assert not (await files("read", "config/old")).data["plugin_version"]
     await files("update", "config/new", plugin_name=name, folder=str(files.folder))
-    shown = (await files("read", "config/new")).data
-    assert (shown["plugin_version"], shown["running_plugin_version"]) == ("v1.0.0", "v1.0.0")
+    config = (await files("read", "config/new")).data
+    assert (config["plugin_version"], config["running_plugin_version"]) == ("v1.0.0", "v1.0.0")
 
 
 async def test_a_refused_statement_leaves_nothing_to_do(files):
@@ -175,12 +175,13 @@ async def test_a_refused_statement_leaves_nothing_to_do(files):
 
 
 def kill(server):
+    """Kill the plugin process."""
     (process,) = programs(server)._shared.values()
     os.kill(process._process.pid, signal.SIGKILL)
 
 
 async def changed(files, path):
-    """Change a password, and kill the program before it answers."""
+    """Start a rotation, kill the plugin before it responds, and wait for the recovery."""
     change = asyncio.create_task(files("update", path))
     while not await asyncio.to_thread((files.folder / "hung").exists):  # noqa: ASYNC110
         await asyncio.sleep(0.01)
@@ -219,7 +220,7 @@ async def test_administrators_learn_about_a_user_without_a_name(files, caplog):
     while "may have a user of the role app that nobody needs" not in caplog.text:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
     await files("update", "roles/app", creation_statements="")
-    await files("read", "creds/app")  # the program starts again
+    await files("read", "creds/app")  # the plugin is restarted
 
 
 @pytest.mark.parametrize(("path", "data"), [("database/folder", {}), ("backend", {"plugin": "folder"})])

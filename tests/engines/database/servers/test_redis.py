@@ -1,4 +1,4 @@
-"""The plugin for Redis and Valkey, on a real Redis."""
+"""Tests for the Redis and Valkey plugin, against a real Redis server."""
 
 from __future__ import annotations
 
@@ -54,15 +54,15 @@ class TestRedis(Conformance):
 @pytest.mark.parametrize("rights", [["+acl"], ["+acl|setuser", "+acl|deluser"]])
 async def test_a_root_user_with_few_rights(database, server, create, rights):
     await server.create([json.dumps(rights)], "keeper", Credential("first"), 0)
-    keeper = Redis(database.settings | {"username": "keeper", "password": "first"})
-    await keeper.verify()
-    await keeper.create(create, "till", Credential("old"), 0)
-    await keeper.set_credential((), "till", Credential("new"))
-    assert await keeper.accepts("till", "new")
-    await keeper.drop((), "till")
+    limited_root = Redis(database.settings | {"username": "keeper", "password": "first"})
+    await limited_root.verify()
+    await limited_root.create(create, "till", Credential("old"), 0)
+    await limited_root.set_credential((), "till", Credential("new"))
+    assert await limited_root.accepts("till", "new")
+    await limited_root.drop((), "till")
     assert not await server.exists("till")
-    await keeper.set_credential((), "keeper", Credential("second"))
-    await keeper.verify()
+    await limited_root.set_credential((), "keeper", Credential("second"))
+    await limited_root.verify()
     await server.drop((), "keeper")
 
 
@@ -72,8 +72,8 @@ async def test_users_and_their_rights_last_as_long_as_the_lease(database):
     async def call(op, path, **data):
         return await server.call(op, f"database/{path}", data)
 
-    async def ask(user, *command):
-        """What an application with this user gets."""
+    async def run_as(user, *command):
+        """Run a command as ``user``, and return the result."""
 
         def work():
             with redis.Redis("127.0.0.1", database.settings["port"], protocol=2, **user.data) as client:
@@ -90,15 +90,15 @@ async def test_users_and_their_rights_last_as_long_as_the_lease(database):
     await call("update", "roles/shop", db_name="cache", creation_statements=saved_on_windows)
     reader, buyer = [(await call("read", f"creds/{role}")) for role in ("any", "shop")]
     assert re.fullmatch(r"V_ROOT_SHOP_[A-Z0-9]{20}_\d+", buyer.data["username"])
-    assert await ask(buyer, "GET", "shop:1") is None
-    assert await ask(reader, "GET", "other") is None
+    assert await run_as(buyer, "GET", "shop:1") is None
+    assert await run_as(reader, "GET", "other") is None
     for forbidden in (("GET", "other"), ("SET", "shop:1", "x")):
         with pytest.raises(redis.exceptions.NoPermissionError):
-            await ask(buyer, *forbidden)
+            await run_as(buyer, *forbidden)
     assert buyer.data["username"] in await saved()
     await server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
     with pytest.raises(redis.exceptions.AuthenticationError):
-        await ask(buyer, "GET", "shop:1")
+        await run_as(buyer, "GET", "shop:1")
     assert buyer.data["username"] not in await saved()
     await server.seal()
 
@@ -133,24 +133,24 @@ async def test_wrong_rules_create_nobody(server, statement):
 @pytest.fixture(scope="module")
 def replica(database):
     """A replica of ``database``."""
-    with redis_server() as found:
+    with redis_server() as replica_server:
         port, password = database.settings["port"], database.settings["password"]
-        with redis.Redis("127.0.0.1", found.settings["port"], password=password) as client:
+        with redis.Redis("127.0.0.1", replica_server.settings["port"], password=password) as client:
             client.config_set("masterauth", password)
             client.replicaof("127.0.0.1", port)
         with redis.Redis("127.0.0.1", port, password=password) as client:
             client.set("shop:1", "x")
             while not client.wait(1, 100):
                 pass
-        yield found
+        yield replica_server
 
 
 async def test_a_user_is_removed_from_all_nodes(database, replica):
-    ports = [each.settings["port"] for each in (database, replica)]
+    ports = [node.settings["port"] for node in (database, replica)]
     server = await Server().start(("database",))
     settings = {**database.settings, "plugin_name": "redis-database-plugin", "allowed_roles": "*"}
-    answer = await server.call("update", "database/config/cache", settings)
-    assert "at least 2 nodes" in answer.warnings[0]
+    response = await server.call("update", "database/config/cache", settings)
+    assert "at least 2 nodes" in response.warnings[0]
     settings["host"] = ", ".join(f"127.0.0.1:{port}" for port in ports)
     assert not (await server.call("update", "database/config/cache", settings)).warnings
     await server.call("update", "database/roles/any", {"db_name": "cache"})
@@ -164,9 +164,9 @@ async def test_a_user_is_removed_from_all_nodes(database, replica):
 
 @pytest.fixture(scope="module")
 def members(database):
-    """The ports of two servers that are a cluster."""
+    """The ports of two servers that form a cluster."""
     with redis_server(cluster=True) as one, redis_server(cluster=True) as other:
-        ports = [each.settings["port"] for each in (one, other)]
+        ports = [node.settings["port"] for node in (one, other)]
         clients = [redis.Redis("127.0.0.1", port, password=database.settings["password"]) for port in ports]
         bus = clients[1].config_get("cluster-port")["cluster-port"]
         clients[0].execute_command("CLUSTER MEET", "127.0.0.1", ports[1], bus)
@@ -187,14 +187,14 @@ async def test_a_cluster(database, members):
 
 
 async def test_a_node_that_is_away(database, server):
-    some = Redis({**database.settings, "host": f"{NOWHERE},127.0.0.1"})
-    await some.create([RULES], "someone", Credential("password"), 0)
-    assert await some.exists("someone")
+    partly_down = Redis({**database.settings, "host": f"{NOWHERE},127.0.0.1"})
+    await partly_down.create([RULES], "someone", Credential("password"), 0)
+    assert await partly_down.exists("someone")
     with pytest.raises(DatabaseFailed, match=NOWHERE):  # nothing changes
-        await some.set_credential((), "someone", Credential("other"))
+        await partly_down.set_credential((), "someone", Credential("other"))
     assert await server.accepts("someone", "password")
-    with pytest.raises(DatabaseFailed, match=NOWHERE):  # Caveau tries again until the node is back
-        await some.drop((), "someone")
+    with pytest.raises(DatabaseFailed, match=NOWHERE):  # Caveau retries until the node is back
+        await partly_down.drop((), "someone")
     assert not await server.exists("someone")
 
 
@@ -218,8 +218,8 @@ async def test_a_server_that_is_gone_is_named(database):
 
 async def test_tls_trusts_only_what_the_settings_say(database):
     settings = {**database.settings, "port": database.settings["port"] + 1}
-    authority = await asyncio.to_thread((database.home / "ca.pem").read_text)
-    await Redis({**settings, "ca_cert": authority}).verify()
+    ca_cert = await asyncio.to_thread((database.home / "ca.pem").read_text)
+    await Redis({**settings, "ca_cert": ca_cert}).verify()
     await Redis({**settings, "insecure_tls": True}).verify()
     with pytest.raises(DatabaseFailed, match="certificate verify failed"):
         await Redis({**settings, "tls": True}).verify()

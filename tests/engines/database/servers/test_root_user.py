@@ -1,4 +1,4 @@
-"""A root user whose password changes while requests log in with it."""
+"""Tests for rotating the root password while requests log in with it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How many connections to a database stay open, and for how long."""
+"""Tests for the connection pool: how many connections stay open, and for how long."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ class Session:
     ("limits", "opened"), [({}, 1), ({"idle": 0}, 3), ({"lifetime": 3600.0}, 1), ({"lifetime": 1e-9}, 3)]
 )
 async def test_connections_are_reused_within_their_limits(limits, opened):
-    found = []
+    connections = []
 
     async def connect():
-        found.append(Session())
-        return found[-1]
+        connections.append(Session())
+        return connections[-1]
 
     sessions = Sessions(2, **limits)
     for _ in range(3):
         async with sessions.use(connect) as session:
             assert not session.is_closed()
-    assert len(found) == opened
+    assert len(connections) == opened
     await sessions.close()
-    assert all(session.closed for session in found)
+    assert all(session.closed for session in connections)

@@ -1,4 +1,4 @@
-"""The plugin for Microsoft SQL Server, with the driver of Microsoft and a server that stands in for the real one."""
+"""Tests for the Microsoft SQL Server plugin, with Microsoft's driver and a fake server."""
 
 from __future__ import annotations
 
@@ -90,11 +90,11 @@ async def test_a_user_ends_with_its_lease_although_it_is_connected(database):
 
 
 async def test_a_root_user_that_sees_more_users_than_it_may_remove(database):
-    """The documentation of Vault gives it VIEW ANY DEFINITION."""
+    """Vault's documentation grants the root user VIEW ANY DEFINITION."""
     database.rights["root"].add("VIEW ANY DEFINITION")
     server = SqlServer(database.settings("encrypt=disable"))
     await server.create([CREATE], "someone", Credential("Password-1"), 0)
-    database.users["master", "someone"] = ""  # somebody else has added it there
+    database.users["master", "someone"] = ""  # added by someone else
     await server.drop((), "someone")
     assert list(database.logins) == ["root"]
     assert list(database.users) == [("shop", "owner"), ("master", "someone")]
@@ -117,13 +117,13 @@ async def test_each_statement_is_a_batch(database):
 @pytest.fixture
 def encrypted(tmp_path):
     """A server with TLS, and the certificate of its CA."""
-    authority = Authority(tmp_path)
-    issued = authority.issue("server")
+    ca = Authority(tmp_path)
+    issued = ca.issue("server")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(issued.cert, issued.key)
     context.maximum_version = ssl.TLSVersion.TLSv1_2  # as in SQL Server
     with sqlserver.SqlServer(context) as server:
-        yield server, authority.pem
+        yield server, ca.pem
 
 
 async def test_the_certificate_of_the_server_is_checked(encrypted, monkeypatch):

@@ -1,4 +1,4 @@
-"""What people can set cannot change a statement."""
+"""Tests that user-controlled values cannot inject SQL into a statement."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_statements_may_be_encoded_or_in_lists(given, plain):
 def test_where_no_quoting_is_safe_special_characters_are_refused(statement):
     with pytest.raises(InvalidRequest, match="must stand alone"):
         fill(statement, VALUES)
-    for name in ("v-web-1", "v-root-billing--1"):  # the second one is of the role billing-rw
+    for name in ("v-web-1", "v-root-billing--1"):  # the second is generated for the role billing-rw
         assert name in fill(statement, {"name": name})
 
 
@@ -76,7 +76,7 @@ def test_where_no_quoting_is_safe_special_characters_are_refused(statement):
 )
 def test_statements_in_strings_are_quoted_as_their_place_needs(statement, filled):
     assert fill(statement, VALUES) == filled
-    for name in ("a$$b", "a$a$b", "a\\b", "a\nb"):  # may end the string, or have a meaning in another language
+    for name in ("a$$b", "a$a$b", "a\\b", "a\nb"):  # these could end the string, or be special in another language
         with pytest.raises(InvalidRequest, match="in quotes of its own"):
             fill(statement, {"name": name, "password": name})
 

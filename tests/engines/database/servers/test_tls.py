@@ -1,4 +1,4 @@
-"""TLS for databases: which servers are trusted, and certificates of the client."""
+"""Tests for database TLS: server verification and client certificates."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from caveau.tests.server.conftest import Authority
 
 @pytest.fixture(scope="module")
 def bundles(tmp_path_factory):
-    """The settings of a client by name, and the context of a server that wants a certificate of its client."""
+    """The TLS context of a server that requires client certificates, and client settings by name."""
     authority = Authority(tmp_path_factory.mktemp("tls"))
     server, client = authority.issue("server"), authority.issue("client")
     ca, certificate, key = (file.read_text() for file in (authority.pem, client.cert, client.key))
@@ -36,14 +36,14 @@ def bundles(tmp_path_factory):
 async def test_bundles(bundles, name):
     context, settings = bundles
 
-    async def answer(reader, writer):
+    async def respond(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b'HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{"ok": 1}')
         writer.close()
 
-    async with await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context) as server:
-        given, _ = BundleSettings.load(settings[name], {})
-        tls = await asyncio.to_thread(bundle_context, given)
+    async with await asyncio.start_server(respond, "127.0.0.1", 0, ssl=context) as server:
+        loaded, _ = BundleSettings.load(settings[name], {})
+        tls = await asyncio.to_thread(bundle_context, loaded)
         api = HttpApi("Test", tls, "127.0.0.1", server.sockets[0].getsockname()[1])
         try:
             if name in ("unknown server", "no certificate"):

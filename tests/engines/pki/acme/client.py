@@ -1,4 +1,4 @@
-"""A small ACME client that can also do what no client should, on any transport."""
+"""A small ACME client that works over any transport and can also send invalid requests."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ class Answer:
 
     @property
     def problem(self) -> str:
-        """The type of the error that it is."""
+        """The ACME error type of this response, without its URN prefix."""
         assert self.headers["Content-Type"] == "application/problem+json"
         assert self.json["status"] == self.status
         return str(self.json["type"]).removeprefix("urn:ietf:params:acme:error:")
 
 
 Transport = Callable[[str, str, bytes], Awaitable[Answer]]
-"""Method, URL and body to answer."""
+"""A function that takes a method, a URL and a body, and returns the response."""
 
 
 def b64(raw: bytes) -> str:
@@ -73,34 +73,38 @@ class Client:
         return b64(hashlib.sha256(orjson.dumps(self.jwk, option=orjson.OPT_SORT_KEYS)).digest())
 
     def sign(self, protected: dict[str, Any], payload: Any) -> dict[str, str]:
-        """A flattened JWS; ``payload`` None is that of a POST-as-GET."""
+        """Return a flattened JWS. A ``payload`` of None makes it a POST-as-GET."""
         head, text = b64(orjson.dumps(protected)), b"" if payload is None else orjson.dumps(payload)
         algorithm = get_default_algorithms()[self.alg]
         signature = algorithm.sign(f"{head}.{b64(text)}".encode(), self.key)
         return {"protected": head, "payload": b64(text), "signature": b64(signature)}
 
     async def ask(self, method: str, url: str, body: bytes = b"") -> Answer:
-        answer = await self.transport(method, url, body)
-        self.nonce = answer.headers.get("Replay-Nonce", "")
+        """Send a request, and keep the nonce of the response."""
+        response = await self.transport(method, url, body)
+        self.nonce = response.headers.get("Replay-Nonce", "")
         assert self.nonce, "every answer has a nonce"
-        return answer
+        return response
 
     async def start(self) -> Client:
         self.directory = (await self.ask("GET", self.directory_url)).json
         return self
 
     async def post(self, url: str, payload: Any = None, /, **protected: Any) -> Answer:
-        """Sign and send, by the account if there is one; ``protected`` replaces or adds headers, None drops one."""
-        who = {"kid": self.kid} if self.kid else {"jwk": self.jwk}
-        head = {"alg": self.alg, "nonce": self.nonce, "url": url, **who, **protected}
+        """Sign and send a request, as the account if one is registered.
+
+        ``protected`` adds or replaces protected headers, and a value of None removes one.
+        """
+        key_header = {"kid": self.kid} if self.kid else {"jwk": self.jwk}
+        head = {"alg": self.alg, "nonce": self.nonce, "url": url, **key_header, **protected}
         message = self.sign({name: value for name, value in head.items() if value is not None}, payload)
         return await self.ask("POST", url, orjson.dumps(message))
 
     async def register(self, **fields: Any) -> Answer:
         self.kid = ""
-        answer = await self.post(self.directory["newAccount"], {"termsOfServiceAgreed": True, **fields})
-        self.kid = answer.headers.get("Location", "")
-        return answer
+        response = await self.post(self.directory["newAccount"], {"termsOfServiceAgreed": True, **fields})
+        self.kid = response.headers.get("Location", "")
+        return response
 
     async def order(self, *names: str, **fields: Any) -> Answer:
         kinds = ("ip" if name.replace(".", "").isdigit() or ":" in name else "dns" for name in names)
@@ -109,12 +113,12 @@ class Client:
 
 
 def csr(*names: str, key: Any = None, common_name: str = "", extensions: tuple[x509.ExtensionType, ...] = ()) -> str:
-    """As finalize wants it."""
+    """Return a CSR for ``names``, encoded as the finalize endpoint expects it."""
     subject = [x509.NameAttribute(NameOID.COMMON_NAME, common_name)] if common_name else []
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name(subject))
     if names:
         builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name) for name in names]), False)
     for extension in extensions:
         builder = builder.add_extension(extension, False)
-    made = builder.sign(key or new_key(), hashes.SHA256())
-    return b64(made.public_bytes(serialization.Encoding.DER))
+    request = builder.sign(key or new_key(), hashes.SHA256())
+    return b64(request.public_bytes(serialization.Encoding.DER))

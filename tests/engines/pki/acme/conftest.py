@@ -1,4 +1,4 @@
-"""A mounted pki engine that serves ACME, and clients of it without HTTP between."""
+"""Fixtures for a mounted pki engine that serves ACME, and for clients that call it without HTTP."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _OPS = {"GET": "read", "HEAD": "header", "POST": "update"}
 
 
 class System:
-    """What a server offers an engine, on a store without one."""
+    """A fake of the services that the server provides to an engine."""
 
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
@@ -41,18 +41,18 @@ class System:
 
 
 class Acme:
-    """The engine. Call it as any mounted one; ``client`` gives a client of ACME."""
+    """Test harness for the engine. Call it like any mount. ``client`` returns an ACME client."""
 
     def __init__(self, mount):
         self.mount, self.clock, self.engine = mount, mount.clock, mount.engine
         self.system = mount.engine.context.system = System(mount.store, mount.clock)
         self._ids = itertools.count(1)
 
-    async def __call__(self, *args, **more):
-        return await self.mount(*args, **more)
+    async def __call__(self, *args, **kwargs):
+        return await self.mount(*args, **kwargs)
 
     async def transport(self, method: str, url: str, body: bytes) -> Answer:
-        """As the server's edge would do it."""
+        """Pass an ACME request to the engine, as the server's HTTP layer would."""
         assert url.startswith(BASE)
         path = urlsplit(url).path.removeprefix(urlsplit(BASE).path + "/")
         op, id_ = _OPS[method], f"request-{next(self._ids)}"
@@ -74,7 +74,7 @@ class Acme:
         )
 
     async def client(self, place="", **options) -> Client:
-        """One that has read the directory, of a role or an issuer with ``place``."""
+        """Return a client that has fetched the ACME directory. ``place`` is a role or issuer path prefix."""
         return await Client(self.transport, f"{BASE}/{place}acme/directory", **options).start()
 
     async def account(self, **options) -> Client:
@@ -83,7 +83,7 @@ class Acme:
         return client
 
     async def settle(self, seconds: float = 0) -> None:
-        """Do what is due in ``seconds``, and wait until it is done."""
+        """Advance the clock by ``seconds``, run the scheduled work that is due, and wait for it."""
         self.clock.advance(seconds)
         now = self.clock.time()
         due = [id for when, id in self.system.scheduled if when <= now]
@@ -95,7 +95,7 @@ class Acme:
 
 @pytest.fixture
 def names():
-    """A DNS server, which the mount asks."""
+    """The DNS server that the mount queries."""
     with serving_names() as server:
         yield server
 
@@ -111,7 +111,7 @@ async def acme(mount, names):
 
 @pytest.fixture
 def prove(acme, names):
-    """``await prove(client, order)``: meet the dns-01 challenge of each of an order's names."""
+    """Return a function ``prove(client, order)`` that completes the dns-01 challenge for each name of an order."""
 
     async def prove(client, order) -> None:
         import hashlib
@@ -120,7 +120,7 @@ def prove(acme, names):
             authorization = (await client.post(url)).json
             if authorization["status"] == "valid":
                 continue
-            challenge = next(each for each in authorization["challenges"] if each["type"] == "dns-01")
+            challenge = next(candidate for candidate in authorization["challenges"] if candidate["type"] == "dns-01")
             digest = hashlib.sha256(f"{challenge['token']}.{client.thumbprint}".encode()).digest()
             names.text(f"_acme-challenge.{authorization['identifier']['value']}", b64(digest))
             assert (await client.post(challenge["url"], {})).json["status"] == "processing"

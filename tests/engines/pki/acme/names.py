@@ -1,4 +1,4 @@
-"""A DNS server on loopback that knows the names of a test and no others."""
+"""A DNS server on loopback that resolves only the names that a test adds."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ import dns.rrset
 
 
 class Names(socketserver.UDPServer):
-    """``records``: texts of records by name and type, ``{("a.example.", "A"): ["127.0.0.1"]}``. Clients that prove a
-    name by DNS append texts to the file of that name in ``folder``."""
+    """A DNS server whose ``records`` map a name and type to values, as in ``{("a.example.", "A"): ["127.0.0.1"]}``.
+
+    External clients complete dns-01 by appending TXT values to the file in ``folder`` that is named after the record.
+    """
 
     def __init__(self, folder: Path | None = None) -> None:
         super().__init__(("127.0.0.1", 0), _Question)
@@ -30,11 +32,13 @@ class Names(socketserver.UDPServer):
         return f"127.0.0.1:{self.server_address[1]}"
 
     def host(self, name: str, *addresses: str) -> None:
+        """Set the A and AAAA records of ``name``."""
         for kind, colon in (("A", False), ("AAAA", True)):
-            if found := [each for each in addresses if (":" in each) == colon]:
-                self.records[f"{name}.", kind] = found
+            if matching := [address for address in addresses if (":" in address) == colon]:
+                self.records[f"{name}.", kind] = matching
 
     def text(self, name: str, *texts: str) -> None:
+        """Set the TXT records of ``name``."""
         self.records[f"{name}.", "TXT"] = [f'"{text}"' for text in texts]
 
     def find(self, name: str, kind: str) -> list[str]:
@@ -52,13 +56,13 @@ class _Question(socketserver.BaseRequestHandler):
         query = dns.message.from_wire(data)
         question = query.question[0]
         name, kind = question.name.to_text().lower(), dns.rdatatype.to_text(question.rdtype)
-        answer = dns.message.make_response(query)
-        answer.flags |= dns.flags.RA
-        if found := self.server.find(name, kind):
-            answer.answer.append(dns.rrset.from_text(question.name, 60, "IN", kind, *found))
-        elif not any(known == name for known, _ in self.server.records):
-            answer.set_rcode(dns.rcode.NXDOMAIN)
-        connection.sendto(answer.to_wire(), self.client_address)
+        response = dns.message.make_response(query)
+        response.flags |= dns.flags.RA
+        if values := self.server.find(name, kind):
+            response.answer.append(dns.rrset.from_text(question.name, 60, "IN", kind, *values))
+        elif not any(record_name == name for record_name, _ in self.server.records):
+            response.set_rcode(dns.rcode.NXDOMAIN)
+        connection.sendto(response.to_wire(), self.client_address)
 
 
 @contextlib.contextmanager

@@ -6,16 +6,16 @@ from caveau.tests.engines.pki.acme.client import Client, b64, new_key
 
 async def test_a_key_has_one_account(acme):
     client = await acme.client()
-    made = await client.register(contact=["mailto:a@example.com"])
-    assert made.status == 201
-    assert made.json == {
+    created = await client.register(contact=["mailto:a@example.com"])
+    assert created.status == 201
+    assert created.json == {
         "status": "valid",
         "contact": ["mailto:a@example.com"],
         "termsOfServiceAgreed": True,
         "orders": f"{client.directory_url.removesuffix('directory')}orders",
     }
     again = await client.register(contact=["mailto:other@example.com"])
-    assert (again.status, again.json, again.headers["Location"]) == (200, made.json, made.headers["Location"])
+    assert (again.status, again.json, again.headers["Location"]) == (200, created.json, created.headers["Location"])
     assert (await client.register(onlyReturnExisting=True)).status == 200
     client.key = new_key()
     assert (await client.register(onlyReturnExisting=True)).problem == "accountDoesNotExist"
@@ -33,8 +33,8 @@ async def test_changes(acme):
     order = await client.order("a.example")
     assert (await client.post(client.kid, {"status": "deactivated"})).json["status"] == "deactivated"
     for url in (client.kid, order.headers["Location"]):
-        answer = await client.post(url)
-        assert (answer.status, answer.problem) == (401, "unauthorized")
+        response = await client.post(url)
+        assert (response.status, response.problem) == (401, "unauthorized")
     assert (await client.register()).status == 401
 
 
@@ -60,8 +60,8 @@ async def test_a_new_key(acme):
         head = {"alg": "ES256", "url": url, "jwk": inner.jwk}
         return await client.post(url, inner.sign(head, {"account": client.kid, "oldKey": old, **changes}))
 
-    answer = await change(other.key)
-    assert (answer.status, answer.headers["Location"]) == (409, other.kid)
+    response = await change(other.key)
+    assert (response.status, response.headers["Location"]) == (409, other.kid)
     assert (await change(new_key(), account=other.kid)).problem == "malformed"
     assert (await change(new_key(), oldKey=other.jwk)).problem == "malformed"
     new = new_key()
@@ -100,13 +100,19 @@ async def test_external_account_binding(acme):
     assert (await _bound(client, eab, url="https://other.test/"))[0].problem == "malformed"
     assert (await _bound(client, {**eab, "key": "vault-eab-0-AAAA"}))[0].problem == "unauthorized"
     await acme("update", "roles/web", allow_any_name=True)
-    elsewhere = (await acme("update", "roles/web/acme/new-eab")).data
-    assert (await _bound(client, elsewhere))[0].problem == "unauthorized"
-    answer, binding = await _bound(client, eab)
-    assert (answer.status, answer.json["externalAccountBinding"]) == (201, binding)
-    shown = (await acme("read", f"acme/mgmt/account/keyid/{answer.headers['Location'].rpartition('/')[2]}")).data["eab"]
-    assert (shown["eab_id"], shown["directory"], shown["created_time"]) == (eab["id"], "acme/", eab["created_on"])
-    assert (await _bound(await acme.client(), eab))[0].problem == "unauthorized"  # it is used up
+    other_directory_eab = (await acme("update", "roles/web/acme/new-eab")).data
+    assert (await _bound(client, other_directory_eab))[0].problem == "unauthorized"
+    response, binding = await _bound(client, eab)
+    assert (response.status, response.json["externalAccountBinding"]) == (201, binding)
+    stored_eab = (
+        await acme("read", f"acme/mgmt/account/keyid/{response.headers['Location'].rpartition('/')[2]}")
+    ).data["eab"]
+    assert (stored_eab["eab_id"], stored_eab["directory"], stored_eab["created_time"]) == (
+        eab["id"],
+        "acme/",
+        eab["created_on"],
+    )
+    assert (await _bound(await acme.client(), eab))[0].problem == "unauthorized"  # the key is single-use
     assert (await older.order("a.example")).status == 201
     await acme("update", "config/acme", eab_policy="always-required")
     assert (await older.order("a.example")).problem == "externalAccountRequired"
@@ -114,4 +120,4 @@ async def test_external_account_binding(acme):
     eab = (await acme("update", "acme/new-eab")).data
     assert (await _bound(older, eab))[0].status == 200
     assert (await older.order("a.example")).status == 201
-    assert (await _bound(older, eab))[0].status == 200  # as clients do that keep it in their configuration
+    assert (await _bound(older, eab))[0].status == 200  # as clients do that keep the key in their configuration

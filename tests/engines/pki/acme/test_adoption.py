@@ -1,4 +1,4 @@
-"""ACME clients of Vault and OpenBao go on with the accounts and keys that they have."""
+"""Tests that ACME clients keep their accounts and keys after a migration from Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -61,11 +61,11 @@ async def test_an_account_orders_and_revokes(server, client):
         "pki",
         {**old.entries(), **SETTINGS, **stored(certificate), "acme/accounts/one": account(client), **orders},
     )
-    assert [each.path for each in report.left] == ["pki/acme/new-order"]
+    assert [item.path for item in report.left] == ["pki/acme/new-order"]
     await client.start()
-    found = await client.post(client.directory["newAccount"], {"onlyReturnExisting": True})
-    assert (found.status, found.headers["Location"]) == (200, f"{BASE}/acme/account/one")
-    client.kid = found.headers["Location"]
+    response = await client.post(client.directory["newAccount"], {"onlyReturnExisting": True})
+    assert (response.status, response.headers["Location"]) == (200, f"{BASE}/acme/account/one")
+    client.kid = response.headers["Location"]
     assert (await client.order("b.example.com")).status == 201
     chain = (await client.post(f"{BASE}/acme/order/done/cert")).body.decode()
     assert chain.count("BEGIN CERTIFICATE") == 2
@@ -94,9 +94,9 @@ async def test_validation_stays_in_the_networks_of_the_old_server(server):
     old = await OldAuthority(server).start()
     settings = {"config/acme": SETTINGS["config/acme"] | ranges}
     report = await adopt_mount(server, "pki", {**old.entries(), **SETTINGS, **settings})
-    found = (await server.call("read", "pki/config/acme")).data
-    assert {name: found[name] for name in ranges} == {name: tuple(value) for name, value in ranges.items()}
-    assert [(each.path, "allowed_addresses" in each.why) for each in report.left] == [("pki/config/acme", True)]
+    config = (await server.call("read", "pki/config/acme")).data
+    assert {name: config[name] for name in ranges} == {name: tuple(value) for name, value in ranges.items()}
+    assert [(item.path, "allowed_addresses" in item.why) for item in report.left] == [("pki/config/acme", True)]
 
 
 def binding(client: Client, kid: str, secret: str, url: str) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Challenges against servers on loopback, whose names only the tests' own DNS server knows."""
+"""Tests for challenges against loopback servers, whose names only the test DNS server resolves."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PATH = "/.well-known/acme-challenge/token-of-it"
 
 @pytest.fixture
 def address():
-    """One of loopback that no other test has, so that the ports of the standards are free there."""
+    """A random loopback address, on which the standard ports are free."""
     return "127.{}.{}.{}".format(*os.urandom(2), 1 + os.urandom(1)[0] % 250)
 
 
@@ -45,21 +45,21 @@ async def listening(handler, address, port, **options):
 
 @pytest.fixture
 async def web(address):
-    """Answers by path; ``web.hosts``: the Host headers that it saw."""
+    """An HTTP server, as a dict of responses by path. ``web.hosts`` records the Host headers received."""
 
     class Web(dict):
         hosts = []
 
     web = Web()
 
-    async def answer(reader, writer):
+    async def respond(reader, writer):
         head = (await reader.readuntil(b"\r\n\r\n")).decode()
         web.hosts.append(next(line[6:] for line in head.split("\r\n") if line.lower().startswith("host: ")))
-        status, more, body = web.get(head.split()[1], (404, "", b""))
-        writer.write(f"HTTP/1.1 {status} X\r\n{more}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+        status, headers, body = web.get(head.split()[1], (404, "", b""))
+        writer.write(f"HTTP/1.1 {status} X\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body)
         writer.close()
 
-    async with listening(answer, address, 80):
+    async with listening(respond, address, 80):
         yield web
 
 
@@ -96,7 +96,7 @@ async def test_redirects(network, names, web, address):
 
 
 async def test_a_redirect_leads_to_no_other_place(names, web, address):
-    """A second server, which the settings do not allow, gets no connection."""
+    """A second server, which the settings do not allow, receives no connection."""
     other, reached = "127.{}.{}.{}".format(*os.urandom(2), 251), []
     names.host("a.example", address)
     names.host("b.example", other)
@@ -164,22 +164,22 @@ def _make_context(folder, name: x509.GeneralName, digest: bytes, *, critical=Tru
 async def test_tls(network, address, tmp_path):
     import ipaddress
 
-    async def nothing(reader, writer):
+    async def close(reader, writer):
         writer.close()
 
     digest, name = hashlib.sha256(KEY.encode()).digest(), x509.DNSName("a.example")
-    async with listening(nothing, address, 443, ssl=await _context(tmp_path, name, digest)):
+    async with listening(close, address, 443, ssl=await _context(tmp_path, name, digest)):
         await tls_alpn_01("a.example", KEY, network)
         with pytest.raises(IncorrectResponse):
             await tls_alpn_01("a.example", "token.other", network)
-    own = x509.IPAddress(ipaddress.ip_address(address))
-    async with listening(nothing, address, 443, ssl=await _context(tmp_path, own, digest)):
+    ip_name = x509.IPAddress(ipaddress.ip_address(address))
+    async with listening(close, address, 443, ssl=await _context(tmp_path, ip_name, digest)):
         await tls_alpn_01(address, KEY, network)
         with pytest.raises(IncorrectResponse):
             await tls_alpn_01("a.example", KEY, network)
-    async with listening(nothing, address, 443, ssl=await _context(tmp_path, name, digest, critical=False)):
+    async with listening(close, address, 443, ssl=await _context(tmp_path, name, digest, critical=False)):
         with pytest.raises(IncorrectResponse):
             await tls_alpn_01("a.example", KEY, network)
-    async with listening(nothing, address, 443, ssl=await _context(tmp_path, name, digest, alpn="http/1.1")):
+    async with listening(close, address, 443, ssl=await _context(tmp_path, name, digest, alpn="http/1.1")):
         with pytest.raises(TlsFailed):
             await tls_alpn_01("a.example", KEY, network)

@@ -26,10 +26,10 @@ async def test_accounts_that_nobody_uses_are_deleted(acme, prove):
 
 
 async def test_an_account_outlives_its_last_certificate(acme, prove):
-    """Its machine may have been turned off for some weeks, and certbot does not create another account."""
+    """The client's machine may have been off for weeks, and certbot does not create a new account."""
     client = await acme.account()
     await issued(client, prove, "a.example")
-    for days, status in ((33, 200), (8, 200), (2, 400)):  # the certificate ends after 32 days
+    for days, status in ((33, 200), (8, 200), (2, 400)):  # the certificate expires after 32 days
         await acme.settle(days * DAY)
         await _tidy(acme)
         assert (await client.post(client.kid)).status == status

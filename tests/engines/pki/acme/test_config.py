@@ -13,13 +13,13 @@ DEFAULTS = {
 
 async def test_settings_that_are_missing_stay(acme):
     await acme("update", "roles/web")
-    set_ = {**DEFAULTS, "enabled": True, "allowed_addresses": ["10.0.0.0/8"], "dns_resolver": "[::1]:53"}
-    assert (await acme("update", "config/acme", set_)).data == set_
-    wanted = {**set_, "default_directory_policy": "role:web", "allowed_roles": ["web"]}
+    settings = {**DEFAULTS, "enabled": True, "allowed_addresses": ["10.0.0.0/8"], "dns_resolver": "[::1]:53"}
+    assert (await acme("update", "config/acme", settings)).data == settings
+    expected = {**settings, "default_directory_policy": "role:web", "allowed_roles": ["web"]}
     assert (
         await acme("update", "config/acme", default_directory_policy="role:web", allowed_roles="web")
-    ).data == wanted
-    assert (await acme("read", "config/acme")).data == wanted
+    ).data == expected
+    assert (await acme("read", "config/acme")).data == expected
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ async def test_settings_that_cannot_work(acme, settings, cause):
 
 
 async def test_a_role_without_a_name_allows_nothing(acme):
-    """An older version stored it."""
+    """An older version could store such a policy."""
     stored = orjson.loads(await acme.mount.view.get("config/acme"))
     raw = orjson.dumps({**stored, "default_directory_policy": "role:"})
 
@@ -58,8 +58,8 @@ async def test_a_role_without_a_name_allows_nothing(acme):
     await acme.mount.store.run(store)
     client = await acme.client(place="roles/none/")
     assert client.directory["status"] == 400
-    answer = await client.ask("GET", client.directory_url.replace("roles/none/", ""))
-    assert answer.problem == "unauthorized"
+    response = await client.ask("GET", client.directory_url.replace("roles/none/", ""))
+    assert response.problem == "unauthorized"
 
 
 async def test_clients_have_to_reach_the_mount(acme):

@@ -19,12 +19,12 @@ async def test_every_answer_has_a_new_nonce(acme):
         ("HEAD", f"{BASE}/acme/order/x", 405),
         ("POST", f"{BASE}/acme/none/such", 404),
     ):
-        answer = await client.ask(method, url)
-        assert answer.status == status
+        response = await client.ask(method, url)
+        assert response.status == status
         assert client.nonce not in seen
         seen.add(client.nonce)
-    answer = await client.register()
-    assert f'<{client.directory_url}>;rel="index"' in answer.headers["Link"]
+    response = await client.register()
+    assert f'<{client.directory_url}>;rel="index"' in response.headers["Link"]
 
 
 async def test_a_nonce_is_good_for_one_request(acme):
@@ -32,17 +32,17 @@ async def test_a_nonce_is_good_for_one_request(acme):
     nonce = client.nonce
     assert (await client.register()).status == 201
     for bad in (nonce, "", None, 5, "AAAA", nonce[:-1], b64(b"x" * 24)):
-        answer = await client.post(client.directory["newOrder"], {}, nonce=bad)
-        assert (answer.status, answer.problem) == (400, "badNonce")
-        assert (await client.order("a.example")).status == 201  # with the nonce of the refusal
+        response = await client.post(client.directory["newOrder"], {}, nonce=bad)
+        assert (response.status, response.problem) == (400, "badNonce")
+        assert (await client.order("a.example")).status == 201  # with the nonce from the error response
 
 
 async def test_it_is_served_only_when_enabled(acme):
     await acme("update", "config/acme", enabled=False)
     for method, url in (("GET", "acme/directory"), ("HEAD", "acme/new-nonce"), ("POST", "acme/new-account")):
-        answer = await acme.transport(method, f"{BASE}/{url}", b"")
-        assert answer.status == 404
-        assert "turned off" in answer.json["detail"]
+        response = await acme.transport(method, f"{BASE}/{url}", b"")
+        assert response.status == 404
+        assert "turned off" in response.json["detail"]
 
 
 @pytest.mark.parametrize(
@@ -65,12 +65,12 @@ async def test_it_is_served_only_when_enabled(acme):
 )
 async def test_what_the_protected_header_has_to_say(acme, change, status, problem):
     client = await acme.account()
-    answer = await client.post(client.directory["newOrder"], {}, **change)
-    assert (answer.status, answer.problem) == (status, problem)
+    response = await client.post(client.directory["newOrder"], {}, **change)
+    assert (response.status, response.problem) == (status, problem)
 
 
 async def test_a_public_key_is_no_secret_for_an_hmac(acme):
-    """With the public key as the key of an HMAC, anybody could sign."""
+    """If the public key were accepted as an HMAC key, anyone could sign."""
     client = await acme.account()
     head = b64(orjson.dumps({"alg": "HS256", "nonce": client.nonce, "url": client.kid, "kid": client.kid}))
     message = {"protected": head, "payload": "", "signature": b64(b"x" * 32)}
@@ -80,8 +80,8 @@ async def test_a_public_key_is_no_secret_for_an_hmac(acme):
 async def test_only_the_owner_of_the_key_is_believed(acme):
     client = await acme.account()
     client.key = new_key()
-    answer = await client.post(client.kid)
-    assert (answer.status, answer.problem) == (403, "unauthorized")
+    response = await client.post(client.kid)
+    assert (response.status, response.problem) == (403, "unauthorized")
 
 
 @pytest.mark.parametrize(
@@ -97,28 +97,28 @@ async def test_only_the_owner_of_the_key_is_believed(acme):
 )  # fmt: skip
 async def test_what_is_no_signed_message(acme, body):
     client = await acme.client()
-    answer = await client.ask("POST", client.directory["newAccount"], body)
-    assert answer.status in (400, 403)
-    assert answer.problem in ("malformed", "unauthorized")
+    response = await client.ask("POST", client.directory["newAccount"], body)
+    assert response.status in (400, 403)
+    assert response.problem in ("malformed", "unauthorized")
 
 
 async def test_requests_are_bounded(acme):
     client = await acme.client()
-    answer = await client.ask("POST", client.directory["newAccount"], b" " * 300_000)
-    assert (answer.status, answer.problem) == (413, "malformed")
+    response = await client.ask("POST", client.directory["newAccount"], b" " * 300_000)
+    assert (response.status, response.problem) == (413, "malformed")
 
 
 async def test_directories_are_apart(acme):
-    """Each has its own accounts, roles and issuers are checked, and forbidden ones are not served."""
+    """Each ACME directory has its own accounts. Roles and issuers are checked, and forbidden ones are not served."""
     await acme("update", "roles/web", allowed_domains="a.example", allow_subdomains=True)
     web = await acme.client(place="roles/web/")
     assert web.directory["newOrder"] == f"{BASE}/roles/web/acme/new-order"
     client = await acme.account()
-    answer = await web.post(web.directory["newAccount"], {"onlyReturnExisting": True}, jwk=client.jwk)
-    assert answer.problem == "unauthorized"
+    response = await web.post(web.directory["newAccount"], {"onlyReturnExisting": True}, jwk=client.jwk)
+    assert response.problem == "unauthorized"
     web.key = client.key
-    answer = await web.post(web.directory["newAccount"], {"onlyReturnExisting": True})
-    assert answer.problem == "accountDoesNotExist"
+    response = await web.post(web.directory["newAccount"], {"onlyReturnExisting": True})
+    assert response.problem == "accountDoesNotExist"
     await acme("update", "config/acme", default_directory_policy="forbid")
     assert (await client.ask("GET", client.directory_url)).problem == "unauthorized"
     await acme("update", "roles/other", allow_any_name=True)

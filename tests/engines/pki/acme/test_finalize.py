@@ -12,7 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 
 def _damaged(old: str, new: str) -> str:
-    """A signed request in which some bytes, in hexadecimal, are replaced."""
+    """Return a validly signed CSR in which the bytes ``old`` are replaced with ``new``, both given in hex."""
     key = new_key()
     text = csr("a.example", "b.example", key=key, extensions=(x509.InhibitAnyPolicy(1),))
     body = x509.load_der_x509_csr(base64.urlsafe_b64decode(text + "==")).tbs_certrequest_bytes
@@ -21,10 +21,10 @@ def _damaged(old: str, new: str) -> str:
     return b64(tlv(0x30, body + bytes.fromhex("300a06082a8648ce3d040302") + tlv(0x03, b"\0" + signature)))
 
 
-async def certificate(client, answer):
-    found = await client.post(answer.json["certificate"])
-    assert found.headers["Content-Type"] == "application/pem-certificate-chain"
-    return x509.load_pem_x509_certificates(found.body)
+async def certificate(client, order):
+    response = await client.post(order.json["certificate"])
+    assert response.headers["Content-Type"] == "application/pem-certificate-chain"
+    return x509.load_pem_x509_certificates(response.body)
 
 
 async def test_from_an_order_to_a_certificate(acme, prove):
@@ -32,10 +32,10 @@ async def test_from_an_order_to_a_certificate(acme, prove):
     order = await client.order("a.example", "*.b.example", notAfter="2025-06-20T00:00:00Z")
     assert (await client.post(order.json["finalize"], {"csr": csr("a.example", "*.b.example")})).status == 403
     await prove(client, order)
-    answer = await client.post(order.json["finalize"], {"csr": csr("A.example", "*.b.example")})
-    assert (answer.status, answer.json["status"]) == (200, "valid")
+    response = await client.post(order.json["finalize"], {"csr": csr("A.example", "*.b.example")})
+    assert (response.status, response.json["status"]) == (200, "valid")
     assert acme.system.clients == [["a.example", "*.b.example"]]
-    chain = await certificate(client, answer)
+    chain = await certificate(client, response)
     names = chain[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["a.example", "*.b.example"]
     assert chain[0].not_valid_after_utc.isoformat() == "2025-06-20T00:00:00+00:00"
@@ -59,11 +59,11 @@ async def test_the_request_has_to_fit_the_order(acme, prove):
         _damaged("2a8648ce3d030107", "2a8648ce3d030102"),  # a curve that is not supported
         _damaged("551d36", "551d11"),  # alternative names twice
     ):  # fmt: skip
-        answer = await client.post(order.json["finalize"], {"csr": bad})
-        assert answer.status == 400
-        assert answer.problem in ("badCSR", "malformed")
-    answer = await client.post(order.json["finalize"], {"csr": csr("b.example", common_name="a.example")})
-    assert answer.json["status"] == "valid"
+        response = await client.post(order.json["finalize"], {"csr": bad})
+        assert response.status == 400
+        assert response.problem in ("badCSR", "malformed")
+    response = await client.post(order.json["finalize"], {"csr": csr("b.example", common_name="a.example")})
+    assert response.json["status"] == "valid"
 
 
 @pytest.mark.advisory("CVE-2026-105818")
@@ -79,57 +79,57 @@ async def test_a_request_with_another_type_of_name_is_rejected(acme, prove, unpr
 
 @pytest.mark.parametrize("allowed", [False, True])
 async def test_certificates_are_for_servers_unless_roles_decide(acme, prove, allowed):
-    """Whatever the request asks for: only names were proved."""
+    """The extensions in the CSR are ignored, because only the names were validated."""
     await acme("update", "roles/web", allow_any_name=True, key_type="any")
     await acme("update", "config/acme", allow_role_ext_key_usage=allowed)
     for place in ("", "roles/web/"):
         client = await acme.account(place=place)
         order = await client.order("a.example")
         await prove(client, order)
-        asked = csr(
+        request = csr(
             "a.example",
             extensions=(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING]), x509.BasicConstraints(True, None)),
         )
-        leaf = (await certificate(client, await client.post(order.json["finalize"], {"csr": asked})))[0]
-        found = list(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
+        leaf = (await certificate(client, await client.post(order.json["finalize"], {"csr": request})))[0]
+        usages = list(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
         server, both = (
             [ExtendedKeyUsageOID.SERVER_AUTH],
             [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH],
         )
-        assert found == (both if allowed else server)
-        constraints = [each for each in leaf.extensions if isinstance(each.value, x509.BasicConstraints)]
-        assert not any(each.value.ca for each in constraints)
+        assert usages == (both if allowed else server)
+        constraints = [extension for extension in leaf.extensions if isinstance(extension.value, x509.BasicConstraints)]
+        assert not any(extension.value.ca for extension in constraints)
 
 
 async def test_how_long_certificates_last(acme, prove):
-    """As the role says, and never longer than their issuer. Clients may ask for less."""
+    """The role sets the lifetime, capped by the issuer's. Clients may request less."""
     await acme("update", "roles/short", allow_any_name=True, key_type="any", max_ttl="1h")
     await acme("update", "roles/unset", allow_any_name=True, key_type="any", max_ttl="1h", not_after_bound="")
     await acme("update", "root/generate/internal", common_name="Old", key_type="ec", ttl="30m", issuer_name="old")
-    for place, asked, seconds in (
+    for place, requested, seconds in (
         ("", "", 32 * 86400), ("roles/short/", "", 3600), ("issuer/old/", "", 1800),
         ("roles/short/", "2025-06-15T15:16:40Z", 600), ("roles/short/", "2025-06-16T00:00:00Z", 0),
         ("roles/unset/", "2025-06-16T00:00:00Z", 0),
     ):  # fmt: skip
         client = await acme.account(place=place)
-        order = await client.order("a.example", **({"notAfter": asked} if asked else {}))
+        order = await client.order("a.example", **({"notAfter": requested} if requested else {}))
         if not seconds:
             assert order.problem == "malformed"
             continue
         await prove(client, order)
-        answer = await client.post(order.json["finalize"], {"csr": csr("a.example")})
-        end = (await certificate(client, answer))[0].not_valid_after_utc.timestamp()
+        response = await client.post(order.json["finalize"], {"csr": csr("a.example")})
+        end = (await certificate(client, response))[0].not_valid_after_utc.timestamp()
         assert end == acme.clock.time() + seconds
 
 
 async def test_the_settings_limit_how_long_certificates_last(acme, prove):
     assert (await acme("update", "config/acme", max_ttl="2h")).data["max_ttl"] == 7200
     client = await acme.account()
-    for asked, seconds in (({}, 7200), ({"notAfter": "2025-06-15T15:16:40Z"}, 600)):
-        order = await client.order("a.example", **asked)
+    for requested, seconds in (({}, 7200), ({"notAfter": "2025-06-15T15:16:40Z"}, 600)):
+        order = await client.order("a.example", **requested)
         await prove(client, order)
-        answer = await client.post(order.json["finalize"], {"csr": csr("a.example")})
-        end = (await certificate(client, answer))[0].not_valid_after_utc.timestamp()
+        response = await client.post(order.json["finalize"], {"csr": csr("a.example")})
+        end = (await certificate(client, response))[0].not_valid_after_utc.timestamp()
         assert end == acme.clock.time() + seconds
 
 
@@ -138,8 +138,8 @@ async def test_a_role_may_refuse_the_key(acme, prove):
     client = await acme.account(place="roles/web/")
     order = await client.order("a.example")
     await prove(client, order)
-    answer = await client.post(order.json["finalize"], {"csr": csr("a.example")})
-    assert answer.problem == "badCSR"
-    assert "rsa" in answer.json["detail"]
-    answer = await client.post(order.json["finalize"], {"csr": csr("a.example", key=new_key("RS256"))})
-    assert answer.json["status"] == "valid"
+    response = await client.post(order.json["finalize"], {"csr": csr("a.example")})
+    assert response.problem == "badCSR"
+    assert "rsa" in response.json["detail"]
+    response = await client.post(order.json["finalize"], {"csr": csr("a.example", key=new_key("RS256"))})
+    assert response.json["status"] == "valid"

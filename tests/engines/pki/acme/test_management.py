@@ -8,8 +8,8 @@ ACCOUNTS = "acme/mgmt/account/keyid"
 
 
 async def _id(acme):
-    [found] = (await acme("list", ACCOUNTS)).data["keys"]
-    return f"{ACCOUNTS}/{found}"
+    [account_id] = (await acme("list", ACCOUNTS)).data["keys"]
+    return f"{ACCOUNTS}/{account_id}"
 
 
 async def test_accounts_are_shown_with_their_orders(acme, prove):
@@ -18,9 +18,9 @@ async def test_accounts_are_shown_with_their_orders(acme, prove):
     client = await acme.client()
     await client.register(contact=["mailto:ann@example.com"])
     order = await client.order("a.example")
-    shown = (await acme("read", await _id(acme))).data
-    [listed] = shown.pop("orders")
-    assert shown == {
+    account = (await acme("read", await _id(acme))).data
+    [listed] = account.pop("orders")
+    assert account == {
         "contacts": ["mailto:ann@example.com"],
         "created_time": "2025-06-15T15:06:40Z",
         "directory": "acme/",
@@ -37,30 +37,30 @@ async def test_a_revoked_account_gets_no_certificates_until_it_is_valid_again(ac
     client = await acme.account()
     order = await client.order("a.example")
     await prove(client, order)
-    place = await _id(acme)
+    path = await _id(acme)
     acme.clock.advance(5)
     for _ in range(2):
-        assert (await acme("update", place, status="revoked")).data["revoked_time"] == "2025-06-15T15:06:45Z"
+        assert (await acme("update", path, status="revoked")).data["revoked_time"] == "2025-06-15T15:06:45Z"
         acme.clock.advance(5)
     for url in (order.json["finalize"], client.kid):
         assert (await client.post(url, {"csr": b64(b"")})).problem == "unauthorized"
     kid = client.kid
     assert (await client.register()).status == 401
-    shown = (await acme("update", place, status="valid")).data
-    assert (shown["status"], shown["revoked_time"]) == ("valid", "")
+    account = (await acme("update", path, status="valid")).data
+    assert (account["status"], account["revoked_time"]) == ("valid", "")
     client.kid = kid
     assert (await client.order("b.example")).status == 201
 
 
 async def test_what_an_account_cannot_become(acme):
     client = await acme.account()
-    place = await _id(acme)
+    path = await _id(acme)
     for status in ("", "deactivated", "x"):
         with pytest.raises(InvalidRequest, match="invalid status"):
-            await acme("update", place, status=status)
+            await acme("update", path, status=status)
     await client.post(client.kid, {"status": "deactivated"})
     with pytest.raises(InvalidRequest, match="the client itself has closed the account"):
-        await acme("update", place, status="valid")
+        await acme("update", path, status="valid")
     for op in ("read", "update"):
         with pytest.raises(NotFound):
             await acme(op, f"{ACCOUNTS}/other", {} if op == "read" else {"status": "revoked"})

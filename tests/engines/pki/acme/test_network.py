@@ -1,4 +1,6 @@
-"""Nothing is connected to that the settings do not allow. No test here connects to anything: whoever tries fails."""
+"""Tests that validation connects only to allowed addresses. Connecting is patched to fail, so no test opens a
+socket.
+"""
 
 from __future__ import annotations
 
@@ -14,28 +16,28 @@ from caveau.engines.pki.acme.problems import ConnectionFailed, DnsFailed
 
 
 class Known(Network):
-    """Answers look-ups from a table, and counts them."""
+    """A network that resolves names from a table, and counts the lookups."""
 
-    def __init__(self, *allowed: str, only=(), excluded=(), **known: list[str]) -> None:
+    def __init__(self, *allowed: str, only=(), excluded=(), **table: list[str]) -> None:
         super().__init__("", allowed, only, excluded)
-        self.known, self.asked = known, 0
+        self.known, self.asked = table, 0
 
     async def _ask(self, name, kind):
         self.asked += 1
-        found = [each for each in self.known.get(name, []) if (":" in each) == (kind == "AAAA")]
-        return [type("Record", (), {"address": each}) for each in found]
+        addresses = [address for address in self.known.get(name, []) if (":" in address) == (kind == "AAAA")]
+        return [type("Record", (), {"address": address}) for address in addresses]
 
 
 @pytest.fixture(autouse=True)
 def tried(monkeypatch):
-    """Where somebody wanted to connect to; nobody can."""
+    """The hosts of attempted connections. Every attempt fails."""
     tried = []
 
-    async def connect(self, request, *args, **more):
+    async def connect(self, request, *args, **kwargs):
         tried.append(request.url.host)
         raise aiohttp.ClientConnectionError
 
-    async def open_connection(host, *args, **more):
+    async def open_connection(host, *args, **kwargs):
         tried.append(host)
         raise ConnectionRefusedError
 
@@ -59,7 +61,8 @@ async def test_only_public_and_private_addresses_by_default(tried, address):
         for proof in (http_01, tls_alpn_01):
             with pytest.raises(ConnectionFailed, match="may not connect") as error:
                 await proof(name, "token.print", network)
-            assert name == address or address not in str(error.value)  # who asks need not learn where a name leads
+            # the client must not learn what a name resolves to
+            assert name == address or address not in str(error.value)
     assert tried == []
 
 
@@ -131,7 +134,7 @@ async def test_a_limit_allows_nothing_that_was_forbidden():
 
 @pytest.mark.advisory("HCSEC-2026-06", "CVE-2026-5052")
 async def test_the_address_that_was_checked_is_the_one_connected_to(tried):
-    """A name that leads elsewhere at a second look-up changes nothing."""
+    """A name that resolves differently on a second lookup (DNS rebinding) has no effect."""
     for proof in (http_01, tls_alpn_01):
         network = Known("10.0.0.0/8", a=["10.1.2.3"])
         with pytest.raises(ConnectionFailed, match="does not answer"):

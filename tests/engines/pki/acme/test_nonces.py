@@ -20,7 +20,7 @@ def test_what_is_remembered_is_bounded():
     issued = [nonces.issue() for _ in range(10)]
     for nonce in issued[4:8]:
         nonces.spend(nonce, "a")
-    for nonce in (*issued[:4], issued[4]):  # older than what is remembered: whether they were used is not known
+    for nonce in (*issued[:4], issued[4]):  # older than the tracked window, so they may have been used
         with pytest.raises(BadNonce):
             nonces.spend(nonce, "b")
     nonces.spend(issued[8], "b")

@@ -6,13 +6,13 @@ from cryptography import x509
 
 
 async def issued(client, prove, *names, **fields):
-    """The finished order of a certificate for names."""
+    """Order, validate and finalize a certificate for ``names``, and return the finalized order."""
     order = await client.order(*names, **fields)
     assert order.status == 201
     await prove(client, order)
-    answer = await client.post(order.json["finalize"], {"csr": csr(*names)})
-    assert (answer.status, answer.json["status"]) == (200, "valid")
-    return answer
+    response = await client.post(order.json["finalize"], {"csr": csr(*names)})
+    assert (response.status, response.json["status"]) == (200, "valid")
+    return response
 
 
 async def test_what_an_order_says(acme):
@@ -33,10 +33,15 @@ async def test_what_an_order_says(acme):
     assert (await client.post(client.directory["newAccount"].replace("new-account", "orders"))).json == {
         "orders": [order.headers["Location"]]
     }
-    found = [(await client.post(url)).json for url in order.json["authorizations"]]
-    assert [each["identifier"]["value"] for each in found] == ["a.example", "a.example", "192.0.2.1", "2001:db8::"]
-    assert [each.get("wildcard", False) for each in found] == [False, True, False, False]
-    assert [[c["type"] for c in each["challenges"]] for each in found] == [
+    authorizations = [(await client.post(url)).json for url in order.json["authorizations"]]
+    assert [authorization["identifier"]["value"] for authorization in authorizations] == [
+        "a.example",
+        "a.example",
+        "192.0.2.1",
+        "2001:db8::",
+    ]
+    assert [authorization.get("wildcard", False) for authorization in authorizations] == [False, True, False, False]
+    assert [[c["type"] for c in authorization["challenges"]] for authorization in authorizations] == [
         ["http-01", "dns-01", "tls-alpn-01"], ["dns-01"], ["http-01", "tls-alpn-01"], ["http-01", "tls-alpn-01"],
     ]  # fmt: skip
 
@@ -60,19 +65,19 @@ async def test_what_an_order_says(acme):
 )  # fmt: skip
 async def test_what_cannot_be_ordered(acme, identifiers, problem):
     client = await acme.account()
-    answer = await client.post(client.directory["newOrder"], {"identifiers": identifiers})
-    assert (answer.status, answer.problem) == (400, problem)
+    response = await client.post(client.directory["newOrder"], {"identifiers": identifiers})
+    assert (response.status, response.problem) == (400, problem)
 
 
 async def test_a_role_says_what_can_be_ordered(acme):
-    """At once, and not after the names were proved."""
+    """The order is rejected immediately, not after its names are validated."""
     await acme("update", "roles/web", allowed_domains="a.example", allow_subdomains=True, allow_ip_sans=False)
     client = await acme.account(place="roles/web/")
     assert (await client.order("www.a.example")).status == 201
     for name in ("b.example", "a.example", "192.0.2.1"):
-        answer = await client.order(name)
-        assert answer.problem == "rejectedIdentifier"
-        assert "not allowed" in answer.json["detail"]
+        response = await client.order(name)
+        assert response.problem == "rejectedIdentifier"
+        assert "not allowed" in response.json["detail"]
 
 
 async def test_orders_end(acme, prove):
@@ -89,8 +94,8 @@ async def test_orders_end(acme, prove):
     assert (await client.post(done.headers["Location"])).json["status"] == "valid"
     await acme.settle(32 * 86400)
     assert (await client.post(done.headers["Location"])).status == 404
-    left = {key.partition("/")[2].partition("/")[0] for key in await acme.mount.keys() if key.startswith("acme/")}
-    assert left == {"accounts", "keys"}
+    remaining = {key.partition("/")[2].partition("/")[0] for key in await acme.mount.keys() if key.startswith("acme/")}
+    assert remaining == {"accounts", "keys"}
 
 
 async def test_orders_are_their_accounts_own(acme, prove):
@@ -99,8 +104,8 @@ async def test_orders_are_their_accounts_own(acme, prove):
     (authorization,) = order.json["authorizations"]
     challenge = (await client.post(authorization)).json["challenges"][0]["url"]
     for url in (order.headers["Location"], order.json["certificate"], order.json["finalize"], authorization, challenge):
-        answer = await other.post(url, {})
-        assert (answer.status, answer.problem) == (404, "malformed")
+        response = await other.post(url, {})
+        assert (response.status, response.problem) == (404, "malformed")
 
 
 async def test_replacing_a_certificate(acme, prove):
@@ -118,12 +123,12 @@ async def test_replacing_a_certificate(acme, prove):
         (client, "b.example", replaces),
         (client, "a.example", unknown),
     ):
-        answer = await orders.order(name, replaces=id)  # a client that lost its account must still get certificates
-        assert (answer.status, answer.json.get("replaces")) == (201, None)
+        response = await orders.order(name, replaces=id)  # a client that lost its account must still get certificates
+        assert (response.status, response.json.get("replaces")) == (201, None)
     first = await client.order("a.example", replaces=replaces)
     assert (first.status, first.json["replaces"]) == (201, replaces)
-    answer = await client.order("a.example", replaces=replaces)
-    assert (answer.status, answer.problem) == (409, "alreadyReplaced")
+    response = await client.order("a.example", replaces=replaces)
+    assert (response.status, response.problem) == (409, "alreadyReplaced")
     assert (await client.post(first.json["authorizations"][0], {"status": "deactivated"})).json[
         "status"
     ] == "deactivated"

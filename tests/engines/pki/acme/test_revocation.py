@@ -19,8 +19,8 @@ async def made(acme, prove):
     client, key = await acme.account(), new_key()
     order = await client.order("a.example")
     await prove(client, order)
-    answer = await client.post(order.json["finalize"], {"csr": csr("a.example", key=key)})
-    return client, key, x509.load_pem_x509_certificate((await client.post(answer.json["certificate"])).body)
+    response = await client.post(order.json["finalize"], {"csr": csr("a.example", key=key)})
+    return client, key, x509.load_pem_x509_certificate((await client.post(response.json["certificate"])).body)
 
 
 def _der(certificate) -> str:
@@ -49,10 +49,10 @@ async def test_the_reason_is_published(acme, made):
     assert entry.serial_number == certificate.serial_number
     assert entry.extensions.get_extension_for_class(x509.CRLReason).value.reason == x509.ReasonFlags.key_compromise
     issuer = x509.load_der_x509_certificate((await acme("read", "ca")).body)
-    question = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()
-    path = f"ocsp/{base64.b64encode(question.public_bytes(Encoding.DER)).decode()}"
-    answer = ocsp.load_der_ocsp_response((await acme("read", path)).body)
-    assert answer.revocation_reason == x509.ReasonFlags.key_compromise
+    ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()
+    path = f"ocsp/{base64.b64encode(ocsp_request.public_bytes(Encoding.DER)).decode()}"
+    response = ocsp.load_der_ocsp_response((await acme("read", path)).body)
+    assert response.revocation_reason == x509.ReasonFlags.key_compromise
     acme.clock.advance(400 * 86400)
     await acme("update", "tidy", tidy_revoked_certs=True)
     await asyncio.gather(*(task for task in asyncio.all_tasks() if task.get_name().startswith("tidy ")))
@@ -73,8 +73,8 @@ async def test_certificates_of_a_role_that_stores_none(acme, prove):
     client = await acme.account(place="roles/web/")
     order = await client.order("a.example")
     await prove(client, order)
-    answer = await client.post(order.json["finalize"], {"csr": csr("a.example")})
-    certificate = x509.load_pem_x509_certificate((await client.post(answer.json["certificate"])).body)
+    response = await client.post(order.json["finalize"], {"csr": csr("a.example")})
+    certificate = x509.load_pem_x509_certificate((await client.post(response.json["certificate"])).body)
     assert (await client.post(client.directory["revokeCert"], {"certificate": _der(certificate)})).status == 200
 
 
@@ -82,10 +82,10 @@ async def test_when_to_renew(made):
     """RFC 9773, section 4."""
     client, _, certificate = made
     url = f"{client.directory['renewalInfo']}/{certificate_id(certificate)}"
-    answer = await client.ask("GET", url)
-    window = {name: datetime.datetime.fromisoformat(text) for name, text in answer.json["suggestedWindow"].items()}
+    response = await client.ask("GET", url)
+    window = {name: datetime.datetime.fromisoformat(text) for name, text in response.json["suggestedWindow"].items()}
     assert certificate.not_valid_before_utc < window["start"] < window["end"] < certificate.not_valid_after_utc
-    assert int(answer.headers["Retry-After"]) > 0
+    assert int(response.headers["Retry-After"]) > 0
     await client.post(client.directory["revokeCert"], {"certificate": _der(certificate)})
     end = datetime.datetime.fromisoformat((await client.ask("GET", url)).json["suggestedWindow"]["end"])
     assert end.timestamp() <= certificate.not_valid_before_utc.timestamp() + 3600  # now

@@ -6,28 +6,34 @@ from caveau.tests.engines.pki.acme.client import b64
 
 
 async def _begun(acme, name="a.example"):
+    """Start a dns-01 validation, and return the client, the authorization URL and the challenge URL."""
     client = await acme.account()
     order = await client.order(name)
     (url,) = order.json["authorizations"]
-    challenge = next(each for each in (await client.post(url)).json["challenges"] if each["type"] == "dns-01")
-    answer = await client.post(challenge["url"], {})
-    assert (answer.json["status"], answer.headers["Retry-After"]) == ("processing", "1")
-    assert f'<{url}>;rel="up"' in answer.headers["Link"]
+    challenge = next(
+        candidate for candidate in (await client.post(url)).json["challenges"] if candidate["type"] == "dns-01"
+    )
+    response = await client.post(challenge["url"], {})
+    assert (response.json["status"], response.headers["Retry-After"]) == ("processing", "1")
+    assert f'<{url}>;rel="up"' in response.headers["Link"]
     return client, url, challenge["url"]
 
 
 async def test_what_is_not_there_yet_is_looked_for_again(acme, prove):
     client, url, challenge = await _begun(acme)
     await acme.settle()
-    answer = (await client.post(challenge)).json
-    assert (answer["status"], answer["error"]["type"]) == ("processing", "urn:ietf:params:acme:error:incorrectResponse")
+    response = (await client.post(challenge)).json
+    assert (response["status"], response["error"]["type"]) == (
+        "processing",
+        "urn:ietf:params:acme:error:incorrectResponse",
+    )
     assert (await client.post(url)).json["status"] == "pending"
     for _ in range(3):
         await acme.settle(10)
     assert (await client.post(url)).json["status"] == "invalid"
-    answer = (await client.post(challenge, {})).json
-    assert (answer["status"], answer["error"]["status"]) == ("invalid", 400)
-    assert "_acme-challenge.a.example" in answer["error"]["detail"]
+    response = (await client.post(challenge, {})).json
+    assert (response["status"], response["error"]["status"]) == ("invalid", 400)
+    assert "_acme-challenge.a.example" in response["error"]["detail"]
 
 
 async def test_it_may_come_late(acme, names):
@@ -37,11 +43,11 @@ async def test_it_may_come_late(acme, names):
     digest = hashlib.sha256(f"{token}.{client.thumbprint}".encode()).digest()
     names.text("_acme-challenge.a.example", "something else", b64(digest))
     await acme.settle(2)
-    answer = (await client.post(url)).json
-    assert answer["status"] == "valid"
-    done = next(each for each in answer["challenges"] if each["type"] == "dns-01")
-    assert done["validated"] == "2025-06-15T15:06:42Z"
-    assert "error" not in done
+    response = (await client.post(url)).json
+    assert response["status"] == "valid"
+    validated = next(candidate for candidate in response["challenges"] if candidate["type"] == "dns-01")
+    assert validated["validated"] == "2025-06-15T15:06:42Z"
+    assert "error" not in validated
 
 
 async def test_a_server_that_stopped_takes_it_up_again(acme, prove):
@@ -49,7 +55,7 @@ async def test_a_server_that_stopped_takes_it_up_again(acme, prove):
     names = [id for _, id in acme.system.scheduled if "validation" in id]
     await acme.system.transact(lambda storage: acme.engine.due(storage, names[0]))
     await acme.engine.cleanup()
-    acme.system.scheduled = [each for each in acme.system.scheduled if each[0] > acme.clock.time()]
+    acme.system.scheduled = [job for job in acme.system.scheduled if job[0] > acme.clock.time()]
     acme.engine._under_way.clear()
     await acme.settle(60)
     assert (await client.post(url)).json["challenges"][1]["error"]
