@@ -84,7 +84,8 @@ def encrypt_entries(aead: AESGCM, header: bytes, writes: Batch) -> dict[str, byt
 def decrypt_entry(aead: AESGCM, header: bytes, key: str, entry: bytes) -> bytes:
     """Decrypt ``entry``, which begins with ``header``. Raises CorruptEntry."""
     try:
-        ciphertext = entry[17:] if len(entry) < _MAX_COPY_BYTES else memoryview(entry)[17:]  # too long to copy
+        # avoid copying large values
+        ciphertext = entry[17:] if len(entry) < _MAX_COPY_BYTES else memoryview(entry)[17:]
         return aead.decrypt(entry[5:17], ciphertext, header + key.encode())
     except (InvalidTag, ValueError):  # ValueError: too short to contain a nonce
         raise CorruptEntry(key) from None
@@ -117,20 +118,20 @@ class Barrier:
 
     @property
     def keyring(self) -> Keyring:
-        """The keyring as last stored. Its count of encryptions can be out of date; the property ``encryptions`` is
-        not."""
+        """The keyring as last stored. Its encryption count can be out of date; use the ``encryptions`` property
+        instead.
+        """
         if self._keyring is None:
             raise Sealed
         return self._keyring
 
     @property
     def encryptions(self) -> int:
-        """How many entries the active term has encrypted, at least. After a crash, the encryptions since the count was
-        last stored are missing."""
+        """A lower bound for the number of encryptions with the active term. A crash loses those not yet stored."""
         return self._encryptions
 
     def encrypt(self, key: str, plaintext: bytes) -> bytes:
-        """Return the entry to store at ``key``."""
+        """Encrypt ``plaintext``, and return the entry to store at ``key``."""
         return cast("bytes", self.encrypt_batch({key: plaintext})[key])
 
     def encrypt_batch(self, writes: Batch) -> dict[str, bytes | None]:
@@ -138,7 +139,7 @@ class Barrier:
         return encrypt_entries(self._use_active_term(writes), self._active_header, writes)
 
     async def encrypt_large(self, key: str, plaintext: bytes) -> bytes:
-        """Like ``encrypt``, but in a thread, so that other requests can run meanwhile: 31 MB take 60 ms."""
+        """Encrypt like ``encrypt``, but in a thread, so that other requests can run meanwhile (31 MB take 60 ms)."""
         writes = {key: plaintext}
         entries = await asyncio.to_thread(encrypt_entries, self._use_active_term(writes), self._active_header, writes)
         return cast("bytes", entries[key])
@@ -176,6 +177,7 @@ class Barrier:
             self._install(await self._read(root_key))
 
     def seal(self) -> None:
+        """Seal the barrier by dropping all keys."""
         self._keyring = self._active = None
         self._active_header = b""
         self._aeads = {}
@@ -203,7 +205,7 @@ class Barrier:
                 self._install(keyring)
 
     async def rotate(self, now: float) -> int:
-        """Replace the active term. Returns the number of the new one."""
+        """Install a new encryption key as the active term, and return the term's number."""
         return (await self._change(lambda keyring: keyring.rotate(now))).active
 
     async def rekey(self, root_key: bytes, raw: Batch = _NOTHING, entries: Mapping[str, bytes] = _NOTHING) -> None:
@@ -222,6 +224,7 @@ class Barrier:
         return self.keyring.rotation_due(now, self._encryptions)
 
     async def _read(self, root_key: bytes) -> Keyring:
+        """Read and decrypt the stored keyring. Raises WrongRootKey, or StoreError if there is none."""
         entry = await self.physical.get(KEYRING)
         if entry is None:
             raise StoreError("the store has no keyring: it is not initialized")
@@ -236,8 +239,11 @@ class Barrier:
         raw: Batch = _NOTHING,
         entries: Mapping[str, bytes] = _NOTHING,
     ) -> Keyring:
-        """Change the keyring. Changes happen one at a time, and start from the stored keyring, so that a node that
-        missed a change cannot undo it. A change is always completed, even if the caller is cancelled."""
+        """Apply ``change`` to the keyring, store the result and return it.
+
+        Changes are serialized and start from the stored keyring, so that a node that missed a change cannot undo it. A
+        change always completes, even if the caller is cancelled.
+        """
 
         async def run() -> Keyring:
             async with self._changing:
@@ -257,7 +263,7 @@ class Barrier:
         if previous is None or previous.root_key != keyring.root_key:
             entries = {**entries, ROOT: keyring.root_key}
         batch |= encrypt_entries(AESGCM(keyring.active_term.key), _header(keyring.active), entries)
-        if ROOT in batch:  # somebody gets the shares of a new key
+        if ROOT in batch:  # new key shares are issued, so the outcome must be known
             await commit_for_certain(self.physical, batch, ROOT)
         else:
             await self.physical.commit(batch)
@@ -267,9 +273,10 @@ class Barrier:
             self._install(keyring)
 
     def _install(self, keyring: Keyring) -> None:
-        counted = keyring.active_term.encryptions
+        """Start using ``keyring`` for encryption and decryption."""
+        stored_count = keyring.active_term.encryptions
         same_term = self._keyring is not None and self._keyring.active == keyring.active
-        self._encryptions = max(counted, self._encryptions) if same_term else counted
+        self._encryptions = max(stored_count, self._encryptions) if same_term else stored_count
         self._keyring = keyring
         self._aeads = {_header(number): AESGCM(term.key) for number, term in keyring.terms.items()}
         self._active_header = _header(keyring.active)

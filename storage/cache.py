@@ -1,5 +1,4 @@
-"""The cache of decrypted entries. Its size is limited in bytes, and old entries get a second chance before they are
-evicted."""
+"""The cache of decrypted entries. It is limited in bytes, and uses second-chance eviction."""
 
 from __future__ import annotations
 
@@ -11,17 +10,17 @@ MISSING: Final[Any] = object()
 """The result of ``Cache.get`` for an unknown key. None means that the key is known not to exist."""
 
 Cell = list[Any]
-"""A cell in which the cache keeps a value. The first item is the value, or MISSING as soon as the cache has dropped it.
+"""The cache's record for a key: the value, a flag that it was read recently, and its size in bytes.
 
-Code that keeps the cell of a key can check with a single look whether the value it has read is still valid. The other
-items are a flag that the value was read recently, and its size in bytes.
+The value becomes MISSING when the cache drops it. So code that holds a cell can check with one comparison whether the
+value it read is still current.
 """
 
 Watch = list[tuple[Cell, bytes | None]]
 """Cells with the values that were read from them: see ``unchanged``."""
 
 _OVERHEAD = 250  # bytes that an entry takes in addition to its key and value, measured on CPython 3.11
-_CHANCES = 32  # entries that one eviction can spare, so that it never blocks the event loop for long
+_CHANCES = 32  # entries one eviction may skip, so that it never blocks the event loop for long
 
 
 class Cache:
@@ -34,7 +33,7 @@ class Cache:
     __slots__ = ("_capacity", "_entries", "hits", "misses", "size", "writes")
 
     def __init__(self, capacity: int) -> None:
-        """``capacity``: size in bytes, including keys and overhead; 0 caches nothing."""
+        """Create a cache of ``capacity`` bytes, including keys and overhead. With 0, nothing is cached."""
         self._capacity = capacity
         self._entries: OrderedDict[str, Cell] = OrderedDict()
         self.size = 0
@@ -47,7 +46,7 @@ class Cache:
         return len(self._entries)
 
     def get(self, key: str) -> Any:
-        """The value, None if the key is known not to exist, or MISSING."""
+        """Return the cached value, None if the key is known not to exist, or MISSING if it is not cached."""
         entry = self._entries.get(key)
         if entry is None:
             self.misses += 1
@@ -57,18 +56,20 @@ class Cache:
         return entry[0]
 
     def cell(self, key: str) -> Cell:
-        """The cell of ``key``, or an empty cell if the key is not cached. Setting its second item protects the value
-        from the next eviction."""
+        """Return the cell of ``key``, or an empty cell if the key is not cached.
+
+        Setting the cell's second item protects the value from the next eviction.
+        """
         return self._entries.get(key) or [MISSING, False, 0]
 
     def put(self, key: str, value: bytes | None) -> None:
         """Cache ``value``, unless it would take more than an eighth of the cache."""
-        used = self.discard(key)
+        recently_read = self.discard(key)
         cost = _OVERHEAD + getsizeof(key) + (0 if value is None else len(value))
         if cost > self._capacity >> 3:
             return
         self.writes += 1
-        self._entries[key] = [value, used, cost]
+        self._entries[key] = [value, recently_read, cost]
         self.size += cost
         if self.size > self._capacity:
             self._evict()
@@ -89,6 +90,7 @@ class Cache:
             self._evict()
 
     def _evict(self) -> None:
+        """Evict the oldest entries until the cache fits, giving recently read ones a second chance."""
         chances = _CHANCES
         while self.size > self._capacity:
             oldest, entry = self._entries.popitem(last=False)
@@ -101,7 +103,7 @@ class Cache:
                 entry[0] = MISSING
 
     def discard(self, key: str) -> bool:
-        """Drop ``key``. Returns whether it had been read since it was cached or last spared."""
+        """Drop ``key``, and return whether it had been read since it was cached or last got a second chance."""
         entry = self._entries.pop(key, None)
         if entry is None:
             return False
@@ -117,7 +119,7 @@ class Cache:
 
 
 def unchanged(watch: Watch) -> bool:
-    """Whether all watched values are certainly unchanged."""
+    """Return whether all watched values are still cached and unchanged, and mark them as recently read."""
     for cell, raw in watch:
         if cell[0] is not raw:
             return False

@@ -1,5 +1,8 @@
-"""Commits whose outcome must be known. New key shares, for example, are shown only once, and nobody could unseal the
-server any more if they were stored but not shown."""
+"""Commits whose outcome must be known.
+
+New key shares, for example, are shown only once. If the new key were stored but its shares not shown, nobody could
+unseal the server.
+"""
 
 from __future__ import annotations
 
@@ -13,25 +16,25 @@ _AGAIN_SECONDS = 0.25
 
 
 async def commit_for_certain(physical: Physical, batch: Batch, witness: str) -> None:
-    """Like ``Physical.commit``. If the connection or the leadership is lost during the commit, this reads the store
-    until it shows whether ``batch`` was written.
+    """Commit ``batch``. If the connection or the leadership is lost meanwhile, poll the store to learn the outcome.
 
-    ``witness``: a key whose new value cannot have been there before, such as an encrypted one. Raises StoreError if
-    nothing was written, and OutcomeUnknown if the store cannot be read for too long.
+    ``witness`` is a key in the batch whose new value cannot have been stored before, such as a fresh ciphertext. Raises
+    StoreError if nothing was written, and OutcomeUnknown if the store stays unreadable for too long.
     """
     try:
         await physical.commit(batch)
     except OutcomeUnknown as unknown:
         try:
             async with asyncio.timeout(_PATIENCE):
-                found = await _read(physical, witness)
+                stored = await _read(physical, witness)
         except TimeoutError:
             raise unknown from None
-        if found != batch[witness]:
+        if stored != batch[witness]:
             raise StoreUnreachable(f"{unknown.cause}: nothing was changed, so try again") from None
 
 
 async def _read(physical: Physical, key: str) -> bytes | None:
+    """Read the latest committed value of ``key``, retrying until the store is available."""
     while True:
         try:
             if isinstance(physical, Replicated):

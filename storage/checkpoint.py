@@ -1,9 +1,9 @@
-"""Moves SQLite's write-ahead log into the database file while the writer continues, instead of between its commits.
+"""Checkpoints SQLite's write-ahead log (WAL) in the background, instead of between the writer's commits.
 
-By default, SQLite does this in every commit that reaches a thousand pages. The commits behind it have to wait, which
-dominates their p99 latency. Here, a separate connection does it while the writer continues. But as long as the writer
-never pauses, the log is never moved completely and keeps growing. When it is long, the writer therefore waits once,
-while the small rest is moved, and the log starts again from the beginning.
+By default, SQLite checkpoints in each commit that takes the WAL to a thousand pages. The commits behind it have to
+wait, which dominates their p99 latency. Here, a separate connection checkpoints while the writer continues. But as long
+as the writer never pauses, no checkpoint is complete and the WAL keeps growing. So when the WAL is long, the writer
+waits once for the small remainder to be checkpointed, and the WAL restarts from the beginning.
 """
 
 from __future__ import annotations
@@ -24,28 +24,31 @@ _log = logging.getLogger(__name__)
 
 _PAGE_BITS = 12  # 4096 bytes
 _DUE = 128
-"""The log is moved after this many written pages. Commits have to wait for the disk while it syncs the moved pages.
-With 32 writers and the same throughput, p99 was 20 ms if the writer moved 1000 pages itself, 17 ms if they were moved
-in parallel, 15 ms with 300 pages, and 11 ms with 100."""
-_LONG = 2000  # pages in a long log: 8 MB
+"""The number of written pages that triggers a checkpoint. Commits wait for the disk while a checkpoint syncs.
+
+With 32 writers and equal throughput, p99 latency was 20 ms if the writer checkpointed 1000 pages itself, 17 ms if that
+was done in the background, 15 ms with 300 pages, and 11 ms with 100.
+"""
+_LONG = 2000  # 8 MB
 
 
 class Checkpoints:
-    """The checkpoints of one writer, in one event loop."""
+    """Schedules the WAL checkpoints for one writer, in one event loop."""
 
-    def __init__(self, mover: Mover, moves: Timing | None = None) -> None:
-        """``moves``: records how long they take."""
-        self._moves = moves or Timing(Key("sqlite.checkpoint"))
-        self._mover = mover
+    def __init__(self, checkpointer: Mover, durations: Timing | None = None) -> None:
+        """Create the scheduler. ``durations`` records how long the checkpoints take."""
+        self._moves = durations or Timing(Key("sqlite.checkpoint"))
+        self._mover = checkpointer
         self._thread = ThreadPoolExecutor(1, "checkpoint")
         self._written = 0  # approximate number of pages
         self._moving: asyncio.Task[None] | None = None
         self._long = False
 
     @classmethod
-    async def open(cls, path: Path, writer: aiosqlite.Connection, moves: Timing | None = None) -> Checkpoints:
+    async def open(cls, path: Path, writer: aiosqlite.Connection, durations: Timing | None = None) -> Checkpoints:
+        """Disable the writer's automatic checkpoints, and return a scheduler with its own connection to ``path``."""
         await writer.execute("PRAGMA wal_autocheckpoint = 0")
-        return cls(await asyncio.to_thread(Mover, path), moves)
+        return cls(await asyncio.to_thread(Mover, path), durations)
 
     async def close(self) -> None:
         if self._moving is not None:
@@ -54,7 +57,10 @@ class Checkpoints:
         self._thread.shutdown(wait=False)
 
     async def after_commit(self, rows: int, size: int) -> None:
-        """Called while the writer is idle after it has stored ``rows`` with values of ``size`` bytes in all."""
+        """Start a checkpoint if one is due, or wait for one if the WAL is long.
+
+        Call this while the writer is idle, after it has committed ``rows`` rows with ``size`` bytes of values in total.
+        """
         self._written += rows + (size >> _PAGE_BITS)
         if self._moving is not None:
             return
@@ -65,6 +71,7 @@ class Checkpoints:
             self._moving = asyncio.create_task(self._move_beside())
 
     async def _move_beside(self) -> None:
+        """Run a checkpoint, and record whether the WAL is long enough that the writer must wait for the next one."""
         self._written = 0
         try:
             self._long = await self._move() > _LONG
@@ -72,15 +79,15 @@ class Checkpoints:
             self._moving = None
 
     async def _move(self) -> int:
-        """Move the contents of the log into the file. Returns the number of pages it contained.
+        """Run a checkpoint in the worker thread, and return the number of pages in the WAL.
 
-        If this fails, no data is lost, and the next commit reports the problem with the disk.
+        If it fails, no data is lost, and the next commit reports the disk error.
         """
-        began = perf_counter()
+        started = perf_counter()
         try:
             pages, _ = await asyncio.get_running_loop().run_in_executor(self._thread, self._mover.move)
         except sqlite3.Error as error:
             _log.warning("the write-ahead log could not be moved into the store: %s", error)
             return 0
-        self._moves.observe(perf_counter() - began)
+        self._moves.observe(perf_counter() - started)
         return pages

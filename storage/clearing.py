@@ -1,4 +1,4 @@
-"""Deletes whole folders, in steps between which requests run."""
+"""Deletes all keys under a prefix in small batches, so that requests can run in between."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ STEP = 250
 """Number of keys that are deleted in one transaction. This delays others by about a millisecond."""
 
 
-async def clear(store: Store, prefix: str, most: int = 0) -> bool:
-    """Delete all keys under ``prefix``, but stop after about ``most`` (0: no limit). Returns whether all are deleted.
+async def clear(store: Store, prefix: str, max_keys: int = 0) -> bool:
+    """Delete all keys under ``prefix``, stopping after about ``max_keys`` (0: no limit). Return whether none remain.
 
-    Nobody else may still write there. Each step is durable, so this can be repeated after a crash.
+    There must be no new writers under the prefix. Each batch is durable, so this can be repeated after a crash.
     """
     after, deleted = "", 0
-    while not most or deleted < most:
+    while not max_keys or deleted < max_keys:
         keys = await store.keys(prefix, after, STEP)
         if keys:
             await store.run(_delete, ATTEMPTS, keys)
             deleted += len(keys)
-            after = keys[-1]  # or the store would go through the places of deleted keys again
+            after = keys[-1]  # otherwise the store would scan the deleted range again
             await asyncio.sleep(0)
         elif after:
-            after = ""  # look for keys that a request had not written yet
+            after = ""  # rescan for keys from requests that were still in flight
         else:
             return True
     return False

@@ -1,4 +1,4 @@
-"""Commits in progress: passed to the physical store, and visible to readers as soon as they are durable."""
+"""Tracks commits in flight, which become visible to readers as soon as the physical store has made them durable."""
 
 from __future__ import annotations
 
@@ -31,8 +31,10 @@ class Commits(DurableView):
         """Called with the keys that have changed (None: any key may have changed), before anyone can see the change."""
 
     def invalidate(self, keys: Collection[str] | None = None) -> None:
-        """Report that someone else, such as the Raft leader, has changed ``keys`` in the physical store (None: any key
-        may have changed). Cached values are dropped, and transactions that have read them run again."""
+        """Invalidate ``keys`` (None: all keys) after another writer, such as the Raft leader, has changed them.
+
+        Cached values are dropped, and transactions that have read them are retried.
+        """
         self._sequence += 1
         if self.on_change is not None:
             self.on_change(keys)
@@ -51,11 +53,13 @@ class Commits(DurableView):
             scan.stale = scan.stale or keys is None or any(key.startswith(scan.prefix) for key in stale)
 
     def _start_commit(self, txn: Transaction, encrypted: Batch) -> PendingCommit:
-        """Pass the writes of ``txn`` to the physical store. Some may be ``encrypted`` already."""
+        """Encrypt the writes of ``txn`` and pass them to the physical store. ``encrypted`` has those already
+        encrypted.
+        """
         writes = txn._writes
         if encrypted:
-            others = {key: value for key, value in writes.items() if key not in encrypted}
-            batch = {**self._cipher.encrypt_batch(others), **encrypted}
+            plaintexts = {key: value for key, value in writes.items() if key not in encrypted}
+            batch = {**self._cipher.encrypt_batch(plaintexts), **encrypted}
         else:
             batch = self._cipher.encrypt_batch(writes)
         if batch:
@@ -67,7 +71,7 @@ class Commits(DurableView):
         pending_commit = PendingCommit(self._sequence, writes, txn._callbacks, done)
         pending, scans, loads = self._pending, self._scans, self._loads
         del self._active[txn]
-        members: list[str] | None = [] if self._active else None  # without other transactions, nobody needs it
+        created_or_deleted: list[str] | None = [] if self._active else None  # only needed by concurrent transactions
         for key, value in writes.items():
             entry = pending.get(key)
             if entry is not None:
@@ -82,26 +86,29 @@ class Commits(DurableView):
                     if key.startswith(scan.prefix):
                         scan.stale = scan.stale or before is MISSING
                         scan.present.setdefault(key, before is not None)
-            if members is not None and (before is MISSING or (before is None) != (value is None)):
-                members.append(key)
+            if created_or_deleted is not None and (before is MISSING or (before is None) != (value is None)):
+                created_or_deleted.append(key)
             if loads:
                 self._spoil(key)
-        if members is not None:
-            self._history.record(self._sequence, writes, members)
-        together = bool(self._pending_commits) and self._pending_commits[-1].done is done
+        if created_or_deleted is not None:
+            self._history.record(self._sequence, writes, created_or_deleted)
+        shares_future = bool(self._pending_commits) and self._pending_commits[-1].done is done
         self._pending_commits.append(pending_commit)
         if done.done():
             self._settle()
-        if not pending_commit.settled and not together:
+        if not pending_commit.settled and not shares_future:
             done.add_done_callback(self._landed)
         return pending_commit
 
     def _landed(self, done: asyncio.Future[None]) -> None:
-        _error(done)  # mark the error as retrieved, even if an earlier failure has already decided
+        """Handle the completion of a commit in the physical store."""
+        _error(done)  # mark the error as retrieved, even if an earlier failure has aborted this commit
         self._settle()
 
     def _settle(self) -> None:
-        """Make durable commits visible, in the order of commits, up to the first that is still in progress."""
+        """Make durable commits visible and run their callbacks, in commit order, up to the first one still in
+        flight.
+        """
         pending, cache, scans = self._pending, self.cache, self._scans
         while self._pending_commits and self._pending_commits[0].done.done():
             pending_commit = self._pending_commits[0]
@@ -127,39 +134,41 @@ class Commits(DurableView):
                 for scan in scans:
                     if key.startswith(scan.prefix):
                         scan.present[key] = value is not None
-            took = perf_counter() - pending_commit.began
-            self._puts.observe_equal(took, len(pending_commit.writes) - deleted)
+            elapsed = perf_counter() - pending_commit.began
+            self._puts.observe_equal(elapsed, len(pending_commit.writes) - deleted)
             if deleted:
-                self._deletes.observe_equal(took, deleted)
+                self._deletes.observe_equal(elapsed, deleted)
             for callback in pending_commit.callbacks:
                 try:
                     callback()
-                except Exception as problem:
+                except Exception as callback_error:
                     asyncio.get_running_loop().call_exception_handler(
-                        {"message": "a callback of a committed transaction failed", "exception": problem}
+                        {"message": "a callback of a committed transaction failed", "exception": callback_error}
                     )
             pending_commit.settle(None)
 
     def _abort(self, error: BaseException) -> None:
-        """A batch has failed, and according to the physical store's contract, all later ones too. The durable state is
-        the current state again, and transactions that have read the lost changes conflict."""
+        """Fail all commits in flight after one has failed, as the physical store's contract requires.
+
+        The durable state becomes the current state again, and transactions that have read the lost changes conflict.
+        """
         failed = list(self._pending_commits)
         self._pending_commits.clear()
         self._pending.clear()
         self._sequence += 1
-        gone = {key: None for pending_commit in failed for key in pending_commit.writes}
+        lost_keys = {key: None for pending_commit in failed for key in pending_commit.writes}
         if self.on_change is not None:
-            self.on_change(gone)  # should the store not know whether it wrote
+            self.on_change(lost_keys)  # the outcome may be unknown, so the keys may have changed
         for scan in self._scans:
             scan.stale = True
-        for key in gone:
-            self.cache.discard(key)  # if the store does not know whether it was written, it will be read again
-        self._record(gone, gone)
+        for key in lost_keys:
+            self.cache.discard(key)  # the outcome may be unknown, so read it again
+        self._record(lost_keys, lost_keys)
         for pending_commit in failed:
             pending_commit.settle(error)
 
     async def _confirm(self, txn: Transaction) -> None:
-        """Return when everything that ``txn`` has read is durable. Raises Conflict if it could not be stored."""
+        """Wait until everything that ``txn`` has read is durable. Raises Conflict if some of it failed to commit."""
         pending_commit = txn._depends
         if pending_commit is None:
             return
@@ -168,10 +177,12 @@ class Commits(DurableView):
         if pending_commit.error is not None:
             raise Conflict("what this request has read was never stored") from pending_commit.error
 
-    def _record(self, keys: Collection[str], members: Collection[str]) -> None:
-        if self._active:  # otherwise nobody needs it
-            self._history.record(self._sequence, keys, members)
+    def _record(self, keys: Collection[str], created_or_deleted: Collection[str]) -> None:
+        """Record changed keys for conflict detection, if any transaction is active."""
+        if self._active:
+            self._history.record(self._sequence, keys, created_or_deleted)
 
 
 def _error(done: asyncio.Future[None]) -> BaseException | None:
+    """Return the exception of a completed commit future, a StoreError if it was cancelled, or None."""
     return StoreError("the commit was cancelled") if done.cancelled() else done.exception()

@@ -1,7 +1,7 @@
-"""A queue for transactions that keep conflicting.
+"""A queue that serializes transactions that keep conflicting.
 
-If many requests change the same list at once, each commit makes all others begin again. Without a queue, this would
-take long, and some would never succeed.
+If many requests change the same list concurrently, each commit forces all the others to retry. Without a queue, this
+would be slow, and some would starve.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
 
-_LONGEST = 5.0  # seconds that a transaction waits for the one whose turn it is, which may be waiting for it
+_LONGEST = 5.0  # bounded, because the lock holder may be waiting for this transaction
 _has_turn = ContextVar("_has_turn", default=False)
 
 
@@ -20,19 +20,21 @@ class ConflictQueue:
         self._turn = asyncio.Lock()
 
     async def take(self) -> Callable[[], None] | None:
-        """Wait for the other transactions that have a turn. Returns the function that lets the next one begin, or None
-        if this transaction is part of one that has its turn already."""
+        """Wait for the lock, and return the function that releases it. After a timeout, proceed without the lock.
+
+        Return None if this transaction is nested in one that has already passed the queue.
+        """
         if _has_turn.get():
             return None
-        mine = False
+        acquired = False
         with suppress(TimeoutError):
             async with asyncio.timeout(_LONGEST):
-                mine = await self._turn.acquire()
-        before = _has_turn.set(True)  # also for transactions within this one
+                acquired = await self._turn.acquire()
+        context_token = _has_turn.set(True)  # inherited by nested transactions
 
-        def give_back() -> None:
-            _has_turn.reset(before)
-            if mine:
+        def release() -> None:
+            _has_turn.reset(context_token)
+            if acquired:
                 self._turn.release()
 
-        return give_back
+        return release

@@ -1,4 +1,4 @@
-"""Copies a whole SQLite store, and writes large files, without blocking other users of the disk."""
+"""Copies SQLite stores, and writes and deletes large files, without stalling other I/O on the disk."""
 
 from __future__ import annotations
 
@@ -16,19 +16,21 @@ from ..framework.files import sync_data
 from .table import connect
 
 _AT_ONCE = 1 << 20
-"""Maximum number of unsynced bytes. Anyone who syncs something small has to wait for them too: at the end of a file,
-syncing the last 250 MB took 1 s, on a disk that writes just that much in a second."""
+"""The maximum number of unsynced bytes, because any small fsync must wait for them too. Syncing the last 250 MB of a
+file at once took 1 s on a disk that writes 250 MB/s.
+"""
 SLICE, _PAUSE = 2 << 20, 0.01
-"""Size of the steps in bytes, and the pause after each in seconds, when the space of a file is returned. Returning a
-gigabyte at once delayed the syncs of others by 220 ms (ext4, disk of 300 MB/s). In steps of 8 MiB by three nodes in
-parallel, it was 100 ms."""
+"""The step size in bytes, and the pause after each step in seconds, for freeing a file's disk space. Freeing a gigabyte
+at once delayed other fsyncs by 220 ms (ext4, 300 MB/s). With steps of 8 MiB on three nodes concurrently, the delay was
+100 ms.
+"""
 
 
 class Steady:
-    """A file that is synced while it is written, and does not stay in the page cache."""
+    """A file that is synced incrementally while it is written, and is dropped from the page cache."""
 
     def __init__(self, descriptor: int) -> None:
-        """``descriptor``: of a new file. This object now owns it."""
+        """Take ownership of ``descriptor``, which must refer to a new file."""
         self._descriptor = descriptor
         self._written = self._synced = 0
 
@@ -36,17 +38,18 @@ class Steady:
         """Append data, and sync regularly. Raises OSError."""
         view = memoryview(data)
         while view:
-            done = os.write(self._descriptor, view)
-            view = view[done:]
-            self.wrote(self._written + done)
+            written = os.write(self._descriptor, view)
+            view = view[written:]
+            self.wrote(self._written + written)
 
     def wrote(self, size: int) -> None:
-        """Report the current size of the file."""
+        """Record that the file has grown to ``size`` bytes, and sync it if enough data is unsynced."""
         self._written = size
         if size - self._synced >= _AT_ONCE:
             self.sync()
 
     def sync(self) -> None:
+        """Sync the written data, and drop it from the page cache."""
         sync_data(self._descriptor)
         if sys.platform != "darwin":
             os.posix_fadvise(self._descriptor, self._synced, self._written - self._synced, os.POSIX_FADV_DONTNEED)
@@ -63,15 +66,17 @@ class Steady:
 
 
 def remove(path: Path) -> None:
-    """Delete a file that nobody else has open. Deleting a gigabyte at once blocks a file system for most of a
-    second."""
+    """Delete a file that no other process has open, freeing its space gradually.
+
+    Deleting a gigabyte at once blocks a file system for most of a second.
+    """
     descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
     path.unlink()
     give_back(descriptor)
 
 
 def give_back(descriptor: int) -> None:
-    """Close a deleted file after returning its space in small steps. Takes seconds for a gigabyte."""
+    """Truncate an unlinked file in small steps, and then close it. This takes seconds per gigabyte."""
     size = os.fstat(descriptor).st_size
     while size > SLICE:
         size -= SLICE
@@ -80,10 +85,12 @@ def give_back(descriptor: int) -> None:
     os.close(descriptor)
 
 
-def copy(source: Path, target: Path, more: Callable[[], bool] = lambda: True) -> None:
-    """Copy the committed data of the store ``source`` to the empty file ``target``, without a final sync. Commits
-    continue in the meantime. ``more`` is called regularly. Raises sqlite3.Error, OSError, and StoreError if ``more``
-    returns False."""
+def copy(source: Path, target: Path, should_continue: Callable[[], bool] = lambda: True) -> None:
+    """Copy the committed data of the store ``source`` to the empty file ``target``, without a final sync.
+
+    Commits can continue meanwhile. ``should_continue`` is polled during the copy. Raises StoreError if it returns
+    False, and sqlite3.Error or OSError if the copy fails.
+    """
     with (
         closing(connect(source)) as reader,
         closing(sqlite3.connect(target)) as writer,
@@ -95,9 +102,9 @@ def copy(source: Path, target: Path, more: Callable[[], bool] = lambda: True) ->
         reader.execute("BEGIN")
         reader.execute("SELECT 1 FROM sqlite_schema").fetchone()
 
-        def progress(status: int, left: int, total: int) -> None:
-            if not more():
+        def progress(status: int, remaining: int, total: int) -> None:
+            if not should_continue():
                 raise StoreError("the store was closed in the meantime")
-            file.wrote((total - left) * size)
+            file.wrote((total - remaining) * size)
 
         reader.backup(writer, pages=_AT_ONCE // size, progress=progress)

@@ -9,7 +9,7 @@ from ..framework.protobuf import Message, field
 from ..framework.varint import decode_varint, encode_varint
 
 _PART = 1 << 20
-_LONGEST = 1 << 30  # bytes of an entry
+_LONGEST = 1 << 30
 
 
 class StorageEntry(Message):
@@ -18,11 +18,11 @@ class StorageEntry(Message):
 
 
 def _digits(number: str) -> str:
-    """SQL for the number of bytes that a length has in a protocol buffer."""
+    """Return an SQL expression for the size in bytes of ``number`` as a protobuf varint."""
     return f"(1 + ({number} >> 7 > 0) + ({number} >> 14 > 0) + ({number} >> 21 > 0) + ({number} >> 28 > 0))"
 
 
-_SIZE = (  # the limits prevent that SQLite calculates the same lengths several times
+_SIZE = (  # the LIMITs keep SQLite from computing the same lengths repeatedly
     f"SELECT sum(size + {_digits('size')}) FROM"  # noqa: S608 - only constants
     f" (SELECT 2 + k + {_digits('k')} + v + {_digits('v')} AS size FROM"
     " (SELECT length(CAST(k AS BLOB)) AS k, CASE typeof(v) WHEN 'integer'"
@@ -31,44 +31,44 @@ _SIZE = (  # the limits prevent that SQLite calculates the same lengths several 
 
 
 def size_of(state: sqlite3.Connection) -> int:
-    """The size in bytes of the stream that ``encoded`` gives."""
+    """Return the size in bytes of the stream that ``encode_entries`` produces."""
     ((size,),) = state.execute(_SIZE)
     return int(size or 0)
 
 
 def encoded(state: sqlite3.Connection) -> Iterator[bytes]:
-    """All entries of a store, in pieces of about a megabyte."""
-    held: list[bytes] = []
+    """Yield all entries of a store as a stream, in chunks of about a megabyte."""
+    buffer: list[bytes] = []
     size = 0
     for key, value in state.execute("SELECT k, v FROM entries ORDER BY k"):
         entry = StorageEntry(key=key.encode(), value=value).encode()
-        held += (encode_varint(len(entry)), entry)
+        buffer += (encode_varint(len(entry)), entry)
         size += len(entry)
         if size >= _PART:
-            yield b"".join(held)
-            held, size = [], 0
-    if held:
-        yield b"".join(held)
+            yield b"".join(buffer)
+            buffer, size = [], 0
+    if buffer:
+        yield b"".join(buffer)
 
 
 def decoded(blocks: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:
-    """The keys and values of a stream. Raises ValueError."""
-    held = b""
+    """Yield the keys and values in a stream. Raises ValueError if it is malformed or truncated."""
+    buffer = b""
     for block in blocks:
-        held += block
-        at = 0
+        buffer += block
+        offset = 0
         while True:
             try:
-                size, start = decode_varint(held, at)
+                size, start = decode_varint(buffer, offset)
             except ValueError:
-                break  # the length itself is not complete
+                break  # the length prefix is incomplete
             if size > _LONGEST:
                 raise ValueError(f"an entry has {size} bytes")
-            if start + size > len(held):
+            if start + size > len(buffer):
                 break
-            entry = StorageEntry.decode(held[start : start + size])
+            entry = StorageEntry.decode(buffer[start : start + size])
             yield entry.key, entry.value
-            at = start + size
-        held = held[at:]
-    if held:
+            offset = start + size
+        buffer = buffer[offset:]
+    if buffer:
         raise ValueError("it ends within an entry")

@@ -26,18 +26,20 @@ class Group:
 
 
 class Groups:
-    """The batches that wait to be written, and the task that writes them."""
+    """Queues batches in groups, and runs the task that writes one group at a time."""
 
-    def __init__(self, write: Callable[[Group], Awaitable[None]], explain: Callable[[BaseException], StoreError]):
-        """``write``: writes a group and completes its future. ``explain``: turns the cause of a failure into the error
-        for the callers."""
+    def __init__(self, write: Callable[[Group], Awaitable[None]], convert_error: Callable[[BaseException], StoreError]):
+        """Create the queue. ``write`` writes a group and completes its future.
+
+        ``convert_error`` turns the cause of a failure into the error that callers receive.
+        """
         self._write = write
-        self._explain = explain
+        self._explain = convert_error
         self._queue: deque[Group] = deque()
         self._writing: asyncio.Task[None] | None = None
 
     def commit(self, batch: Batch) -> Awaitable[None]:
-        """Like ``Physical.commit``, for an open store."""
+        """Add a batch to the next group, and return that group's future. Implements ``Physical.commit``."""
         if not self._queue or self._queue[-1].size >= GROUP:
             self._queue.append(Group())
             if self._writing is None:
@@ -65,6 +67,7 @@ class Groups:
             self._writing = asyncio.create_task(self._write_all()) if self._queue else None
 
     async def _write_all(self) -> None:
+        """Write the queued groups in order. If one fails, fail all that are queued behind it."""
         group: Group | None = None
         try:
             while self._queue:
@@ -83,7 +86,7 @@ class Groups:
 
 
 def refused(error: StoreError) -> Awaitable[None]:
-    """The result of ``commit`` if nothing can be written at all."""
+    """Return a future that has failed with ``error``, as the result of a ``commit`` that cannot be attempted."""
     done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     done.set_exception(error)
     return done

@@ -22,6 +22,7 @@ class Window:
     last: str | None
 
     def shows(self, key: str) -> bool:
+        """Return whether creating or deleting ``key`` could change this part of the listing."""
         if not key.startswith(self.prefix):
             return False
         name = child(self.prefix, key)
@@ -36,14 +37,17 @@ class _Change:
 
 
 class History:
-    """Changes by sequence number. Keys of which it has no record count as changed."""
+    """Recent changes by sequence number, for conflict detection.
+
+    For a time before the retained history, every key counts as changed.
+    """
 
     __slots__ = ("_changes", "_floor", "_last")
 
     def __init__(self) -> None:
         self._changes: deque[_Change] = deque()
         self._last: dict[str, int] = {}  # key -> its last change in _changes
-        self._floor = 0  # everything may have changed up to here
+        self._floor = 0  # any key may have changed up to this sequence number
 
     def __len__(self) -> int:
         """The number of keys with recorded changes."""
@@ -55,10 +59,9 @@ class History:
     def __contains__(self, key: str) -> bool:
         return key in self._last
 
-    def record(self, sequence: int, keys: Collection[str], members: Collection[str]) -> None:
-        """Record that ``keys`` have changed. ``members`` are those that were created or deleted, which affects
-        listings."""
-        self._changes.append(_Change(sequence, keys, members))
+    def record(self, sequence: int, keys: Collection[str], created_or_deleted: Collection[str]) -> None:
+        """Record that ``keys`` have changed. ``created_or_deleted`` is the subset that affects listings."""
+        self._changes.append(_Change(sequence, keys, created_or_deleted))
         for key in keys:
             self._last[key] = sequence
         if len(self._changes) > LIMIT:
@@ -66,11 +69,11 @@ class History:
             self._forget()
 
     def last(self, key: str) -> int:
-        """The sequence number of the last change of ``key``, or an upper limit for it."""
+        """Return the sequence number of the last change of ``key``, or an upper bound for it."""
         return self._last.get(key, self._floor)
 
     def changed(self, keys: Iterable[str], since: int) -> bool:
-        """Whether one of ``keys`` changed after ``since``."""
+        """Return whether any of ``keys`` changed after sequence number ``since``."""
         last, floor = self._last, self._floor
         for key in keys:  # noqa: SIM110 (any() takes twice as long)
             if last.get(key, floor) > since:
@@ -78,7 +81,7 @@ class History:
         return False
 
     def touched(self, windows: Collection[Window], since: int) -> bool:
-        """Whether any of ``windows`` has changed since ``since``."""
+        """Return whether a key in any of ``windows`` was created or deleted after sequence number ``since``."""
         if not windows:
             return False
         if since < self._floor:

@@ -23,7 +23,7 @@ class InmemStore:
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
-        """There are no settings."""
+        """Create the store. It has no settings, so any in ``config`` cause a warning."""
         warn_of_unknown('storage "inmem"', config)
         return cls()
 
@@ -34,11 +34,11 @@ class InmemStore:
         self._closed = True
 
     def copy(self) -> dict[str, bytes]:
-        """All that is stored."""
+        """Return a copy of all entries."""
         return dict(self._values)
 
     def replace(self, values: Mapping[str, bytes]) -> None:
-        """Store this, and nothing else."""
+        """Replace all entries with ``values``."""
         self._values, self._keys = dict(values), sorted(values)
 
     async def get(self, key: str) -> bytes | None:
@@ -47,19 +47,19 @@ class InmemStore:
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         keys = self._keys
         low, high = bounds(prefix, after)
-        at = bisect_left(keys, low)
-        end = len(keys) if high is None else bisect_left(keys, high, at)
+        position = bisect_left(keys, low)
+        end = len(keys) if high is None else bisect_left(keys, high, position)
         names: list[str] = []
-        while at < end and (not limit or len(names) < limit):
-            name = child(prefix, keys[at])
+        while position < end and (not limit or len(names) < limit):
+            name = child(prefix, keys[position])
             names.append(name)
-            at = bisect_left(keys, past(prefix + name), at) if name.endswith("/") else at + 1
+            position = bisect_left(keys, past(prefix + name), position) if name.endswith("/") else position + 1
         return names
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        at = max(bisect_left(self._keys, prefix), bisect_right(self._keys, after))
-        end = bisect_left(self._keys, past(prefix), at) if prefix else len(self._keys)
-        return self._keys[at : min(end, at + limit)]
+        position = max(bisect_left(self._keys, prefix), bisect_right(self._keys, after))
+        end = bisect_left(self._keys, past(prefix), position) if prefix else len(self._keys)
+        return self._keys[position : min(end, position + limit)]
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         done = asyncio.get_running_loop().create_future()
@@ -70,7 +70,7 @@ class InmemStore:
         for key, value in batch.items():
             if value is None and self._values.pop(key, None) is not None:
                 removed.append(bisect_left(self._keys, key))
-        for run in _runs(removed):  # each removal moves all keys behind it
+        for run in _runs(removed):  # each deletion shifts all later keys
             del self._keys[run]
         for key, value in batch.items():
             if value is not None:
@@ -81,14 +81,14 @@ class InmemStore:
         return done
 
 
-def _runs(places: Iterable[int]) -> Iterator[slice]:
-    """Combine neighbouring places, and return the last ones first."""
+def _runs(indexes: Iterable[int]) -> Iterator[slice]:
+    """Merge adjacent indexes into slices, and yield them from last to first."""
     start = end = -1
-    for place in sorted(places, reverse=True):
-        if place != start - 1:
+    for index in sorted(indexes, reverse=True):
+        if index != start - 1:
             if end >= 0:
                 yield slice(start, end)
-            end = place + 1
-        start = place
+            end = index + 1
+        start = index
     if end >= 0:
         yield slice(start, end)

@@ -85,7 +85,7 @@ class Keyring:
         return replace(self, terms={**self.terms, self.active: replace(self.active_term, encryptions=count)})
 
     def rotation_due(self, now: float, encryptions: int) -> bool:
-        """Whether the active term must be replaced because of ``encryptions`` or its age."""
+        """Return whether the active term must be rotated, because of its number of ``encryptions`` or its age."""
         rotation = self.rotation
         if not rotation.enabled:
             return False
@@ -93,7 +93,7 @@ class Keyring:
         return aged or encryptions >= rotation.max_operations
 
     def dump(self) -> bytes:
-        """The keyring as plaintext, which the barrier encrypts with the root key."""
+        """Serialize the keyring as plaintext, which the barrier encrypts with the root key."""
         return orjson.dumps(
             {
                 "version": _VERSION,

@@ -10,8 +10,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 
 def bounds(prefix: str, after: str) -> tuple[str, str | None]:
-    """The range of keys whose child of ``prefix`` sorts after ``after``: ``low <= key``, and ``key < high`` unless high
-    is None (if the prefix is empty)."""
+    """Return the range ``low <= key < high`` of the keys whose name in a listing of ``prefix`` sorts after ``after``.
+
+    ``high`` is None if the prefix is empty.
+    """
     high = past(prefix) if prefix else None
     folder, slash, _ = after.partition("/")
     # The only name between "b/anything" and "b0" is the folder "b/", which does not sort after "b/...".
@@ -19,12 +21,14 @@ def bounds(prefix: str, after: str) -> tuple[str, str | None]:
 
 
 def past(folder: str) -> str:
-    """The smallest key after everything in ``folder`` (which ends in ``/``): ``0`` is the character after ``/``."""
+    """Return the smallest key after everything in ``folder``, which ends in ``/``. (``0`` is the character after
+    ``/``.)
+    """
     return folder[:-1] + "0"
 
 
 def child(prefix: str, key: str) -> str:
-    """The name of ``key`` in a listing of ``prefix``: a key by its name, or a folder with ``/``."""
+    """Return the name of ``key`` in a listing of ``prefix``: its own name, or that of its subfolder with a ``/``."""
     start = len(prefix)
     slash = key.find("/", start)
     return key[start:] if slash < 0 else key[start : slash + 1]
@@ -36,26 +40,25 @@ async def amended(
     prefix: str,
     after: str,
     limit: int,
-    lists: Callable[[str, str, int], Awaitable[Sequence[str]]],
+    list_current: Callable[[str, str, int], Awaitable[Sequence[str]]],
 ) -> list[str]:
-    """Apply changes to a listing that may not include them yet. ``changed`` contains keys under ``prefix``, and whether
-    they exist now.
+    """Apply changes to a listing that may not include them yet, and return the result.
 
-    Each change removes at most one name, so ``names`` must have that many more than ``limit``. ``lists``: like
-    ``Physical.list``, after the changes.
+    ``changed`` maps keys under ``prefix`` to whether they exist now. Each change removes at most one name, so ``names``
+    must have that many more than ``limit``. ``list_current`` works like ``Physical.list``, but includes the changes.
     """
     if not changed:
         return names
-    now: dict[str, bool] = {}
-    for key, there in changed.items():
+    exists_by_name: dict[str, bool] = {}
+    for key, exists in changed.items():
         name = child(prefix, key)
         if name > after:
-            now[name] = there or now.get(name, False)
-    shown = set(names)
-    for name, there in now.items():
-        if there:
-            shown.add(name)
-        elif name in shown and not (name.endswith("/") and await lists(prefix + name, "", 1)):
-            shown.discard(name)  # the folder may contain other keys
-    merged = sorted(shown)
+            exists_by_name[name] = exists or exists_by_name.get(name, False)
+    visible = set(names)
+    for name, exists in exists_by_name.items():
+        if exists:
+            visible.add(name)
+        elif name in visible and not (name.endswith("/") and await list_current(prefix + name, "", 1)):
+            visible.discard(name)  # the folder may contain other keys
+    merged = sorted(visible)
     return merged[:limit] if limit else merged

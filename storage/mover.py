@@ -1,9 +1,9 @@
-"""Moves SQLite's write-ahead log into the database file, next to the connection that writes.
+"""Checkpoints SQLite's write-ahead log (WAL) on a connection separate from the writer's.
 
-SQLite up to 3.51.2 can lose committed rows if a checkpoint starts with nothing to move at the same moment as another
-connection commits: https://sqlite.org/wal.html#walresetbug. A checkpoint is therefore started only if there was a
-commit since the last one. With a single writer, and checkpoints only from here, the bug then cannot occur: as long as
-something is left to move, no commit restarts the log.
+SQLite up to 3.51.2 can lose committed rows if a checkpoint starts on a fully checkpointed WAL just as another
+connection commits: https://sqlite.org/wal.html#walresetbug. A checkpoint is therefore started only if there has been a
+commit since the last one. With a single writer, and checkpoints only from here, the bug cannot occur: no commit
+restarts the WAL while some of it remains to be checkpointed.
 """
 
 from __future__ import annotations
@@ -13,8 +13,10 @@ from pathlib import Path
 
 
 class Mover:
-    """The only connection that checkpoints a file. Raises sqlite3.Error. ``move`` must not be called by two threads at
-    once."""
+    """The only connection that checkpoints a database file.
+
+    Methods raise sqlite3.Error. ``checkpoint`` must not be called from two threads concurrently.
+    """
 
     def __init__(self, path: Path) -> None:
         """Create this before the first commit of the writing connection, which must have ``wal_autocheckpoint = 0``."""
@@ -24,7 +26,10 @@ class Mover:
         self._seen = self._version()
 
     def move(self) -> tuple[int, int]:
-        """Move the log. Returns how many pages it contained at the last move, and how many of them are in the file."""
+        """Run a passive checkpoint if there has been a commit since the last one.
+
+        Return the number of pages in the WAL at the latest checkpoint, and how many of them are in the database file.
+        """
         if self._version() != self._seen:
             ((_, *pages),) = self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)")
             self._pages = pages[0], pages[1]
@@ -32,7 +37,7 @@ class Mover:
         return self._pages
 
     def _version(self) -> int:
-        """A number that changes with each commit that wrote something."""
+        """Return SQLite's ``data_version``, which changes with each commit that writes something."""
         ((version,),) = self._connection.execute("PRAGMA data_version")
         return int(version)
 

@@ -32,9 +32,9 @@ class PendingCommit:
         return waiter
 
     def settle(self, error: BaseException | None) -> None:
-        """Complete the futures of all callers that wait."""
+        """Record the outcome, and wake all waiters."""
         self.settled, self.error = True, error
-        self.callbacks.clear()  # later transactions may refer to this batch for long, and need not keep its request
+        self.callbacks.clear()  # later transactions may keep this batch alive, but must not keep its request alive
         for waiter in self.waiters:
             if not waiter.done():
                 waiter.set_result(None)
@@ -68,7 +68,7 @@ class Scan:
 
 
 def failure(error: BaseException) -> CaveauError:
-    """The error of a failed batch, for one of the callers that wait for it."""
+    """Return the error of a failed batch as a StoreError that can be raised to one of its waiters."""
     if isinstance(error, StoreError):
         return error.with_traceback(None)
     failure = StoreError(str(error))

@@ -1,6 +1,6 @@
-"""Encrypts key shares and root tokens to people's OpenPGP keys (RFC 9580).
+"""Encrypts key shares and root tokens with operators' OpenPGP keys (RFC 9580).
 
-This uses pysequoia from the extra ``pgp``, which is imported when the first key is used.
+This uses pysequoia from the ``pgp`` extra, which is imported when the first key is used.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ _MAX_KEY = 1 << 20
 
 
 class PgpKey:
-    """A public key for encryption. ``fingerprint``: that of the primary key, in lower-case hex."""
+    """A public key for encryption. ``fingerprint`` is the primary key's fingerprint, in lowercase hex."""
 
     def __init__(self, text: str) -> None:
-        """``text``: the key in binary form and base64, as in Vault's API, or with ASCII armour.
+        """Parse a key that is base64-encoded, as in Vault's API, or ASCII-armored.
 
-        Raises InvalidRequest if this is not an OpenPGP key, or the key cannot encrypt (because it is expired, revoked
-        or only for signing). Otherwise a share could become unreadable for everyone.
+        Raises InvalidRequest if it is not an OpenPGP key, or if it cannot encrypt because it is expired, revoked or
+        only for signing. Accepting such a key could make a share unreadable.
         """
         if text.startswith("keybase:"):
             raise InvalidRequest(
@@ -38,7 +38,7 @@ class PgpKey:
         raw = text.encode() if "-----BEGIN PGP" in text else decode_input(text, "error decoding given PGP key")
         try:
             self._cert: Cert = Cert.from_bytes(raw)
-        except Exception as error:  # pysequoia raises what its Rust side gives
+        except Exception as error:  # pysequoia has no specific exception type
             raise InvalidRequest(f"error parsing given PGP key: {_reason(error)}") from None
         if self._cert.is_revoked:
             raise InvalidRequest("error setting up encryption for PGP message: the key is revoked")
@@ -46,7 +46,7 @@ class PgpKey:
         self.encrypt(b"")
 
     def encrypt(self, plaintext: bytes) -> bytes:
-        """A binary OpenPGP message that only the owner of the key can read."""
+        """Encrypt ``plaintext`` to this key, and return the binary OpenPGP message."""
         import pysequoia
 
         try:
@@ -57,7 +57,7 @@ class PgpKey:
 
 
 def _reason(error: Exception) -> str:
-    """Return only the first line: the rest is a backtrace of the Rust code."""
+    """Return the first line of a pysequoia error. The rest is a Rust backtrace."""
     return (str(error).splitlines() or [type(error).__name__])[0]
 
 

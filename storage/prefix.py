@@ -1,4 +1,4 @@
-"""The part of a view below a prefix."""
+"""A storage view that is restricted to a key prefix."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from .transaction import Names
 
 
 class PrefixView:
-    """Makes part of a view look like a whole one. This is how an engine sees the storage of its mount."""
+    """A view of the keys under a prefix, relative to that prefix. This is how an engine sees its mount's storage."""
 
     __slots__ = ("_prefix", "_view")
 
     def __init__(self, view: View, prefix: str) -> None:
-        """``prefix``: empty, or ending in ``/``."""
+        """Wrap ``view``. ``prefix`` must be empty or end in ``/``."""
         self._view = view
         self._prefix = prefix
 
     @property
     def whole(self) -> View:
-        """The view that contains this part."""
+        """The underlying view, without the prefix."""
         return self._view
 
     def get(self, key: str) -> Coroutine[Any, Any, bytes | None]:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class Cipher(Protocol):
-    """The interface of the barrier for a store. The key is authenticated together with the value."""
+    """The part of the barrier that a store uses. The key is authenticated together with the value."""
 
     def encrypt_batch(self, writes: Batch) -> dict[str, bytes | None]: ...
 
@@ -46,7 +46,7 @@ class DurableView:
         self._turn = Turn()
 
     async def get(self, key: str) -> bytes | None:
-        """The durable value. Does not suspend if the value is cached."""
+        """Return the durable value of ``key``, or None. Does not suspend if the value is cached."""
         while True:
             value: bytes | None = self.cache.get(key)
             if value is not MISSING:
@@ -58,35 +58,35 @@ class DurableView:
                     continue
                 old: bytes | None = entry.old
                 return old
-            if self._turn.is_over():  # embedded stores answer without waiting, so a loop of reads would never pause
+            if self._turn.is_over():  # embedded stores never suspend, so a loop of reads would starve the event loop
                 await asyncio.sleep(0)
                 continue
             load = self._loads.get(key)
             if load is None:
                 load = self._loads[key] = Load()
             load.readers += 1
-            began = perf_counter()
+            started = perf_counter()
             try:
-                sealed = await self._fetch(key)
-                if sealed is not None and len(sealed) > LARGE:
-                    await asyncio.sleep(0)  # reading it has taken long, and decrypting it will too
+                ciphertext = await self._fetch(key)
+                if ciphertext is not None and len(ciphertext) > LARGE:
+                    await asyncio.sleep(0)  # yield between the slow read and the slow decryption
             finally:
                 load.readers -= 1
                 if not load.readers and self._loads.get(key) is load:
                     del self._loads[key]
             if not load.stale:
-                value = None if sealed is None else self._cipher.decrypt(key, sealed)
+                value = None if ciphertext is None else self._cipher.decrypt(key, ciphertext)
                 self.cache.put(key, value)
-                self._gets.observe(perf_counter() - began)
+                self._gets.observe(perf_counter() - started)
                 return value
 
     async def stored(self, key: str) -> bytes | None:
-        """The durable entry as the physical store has it, still encrypted."""
+        """Return the durable entry as it is in the physical store, still encrypted."""
         while True:
             if (entry := self._pending.get(key)) is None:
-                found = await self._fetch(key)
+                ciphertext = await self._fetch(key)
                 if key not in self._pending:
-                    return found
+                    return ciphertext
             else:
                 await entry.pending_commit.finished()
 
@@ -95,8 +95,7 @@ class DurableView:
         return [(self.cache.cell(key), raw) for key, raw in stored]
 
     async def read_ahead(self, keys: Iterable[str]) -> None:
-        """Load the values of several keys into the cache at once, if the physical store can do this without blocking
-        the event loop."""
+        """Prefetch several keys into the cache in one batch, if the physical store supports that without blocking."""
         if not isinstance(self._physical, ReadsAhead):
             return
         loads = {
@@ -109,43 +108,49 @@ class DurableView:
         for load in loads.values():
             load.readers += 1
         try:
-            found = await self._physical.read_ahead(list(loads))
+            ciphertexts = await self._physical.read_ahead(list(loads))
         finally:
             for key, load in loads.items():
                 load.readers -= 1
                 if not load.readers and self._loads.get(key) is load:
                     del self._loads[key]
         for key, load in loads.items():
-            if key in found and not load.stale:
-                self.cache.put(key, self._cipher.decrypt(key, found[key]))
+            if key in ciphertexts and not load.stale:
+                self.cache.put(key, self._cipher.decrypt(key, ciphertexts[key]))
 
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Names:
-        """The durable children of ``prefix``, like ``ReadView.list``."""
+        """List the durable children of ``prefix``, like ``ReadView.list``."""
         return await self._list(prefix, after, limit, None)
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        """Up to ``limit`` whole keys under ``prefix``, at any depth, without those of commits in progress.
+        """Return up to ``limit`` full keys under ``prefix``, at any depth, ignoring commits in flight.
 
-        ``after``: the last one of the previous call, whose keys must be deleted by now.
+        ``after`` is the last key from the previous call, whose keys must have been deleted by now.
         """
         if isinstance(self._physical, ListsKeys):
             return await self._physical.keys(prefix, after, limit)
         return await leaves(self, prefix, limit)
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
-        """Raises ReadOnlyStorage: only transactions write."""
+        """Raise ReadOnlyStorage, because only transactions can write."""
         raise ReadOnlyStorage("a request that is not marked as writing tried to write")
 
     def delete(self, key: str) -> None:
-        """Raises ReadOnlyStorage: only transactions write."""
+        """Raise ReadOnlyStorage, because only transactions can write."""
         raise ReadOnlyStorage("a request that is not marked as writing tried to delete")
 
     async def _fetch(self, key: str) -> bytes | None:
+        """Read an encrypted entry from the physical store, after validating a non-ASCII key."""
         if not key.isascii():
             check(key)
         return await self._physical.get(key)
 
     async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names:
+        """List the children of ``prefix``, retrying if a concurrent commit invalidates the result.
+
+        With ``txn``, the listing includes commits in flight and the transaction's own writes. Otherwise it shows only
+        durable data.
+        """
         if not prefix.isascii() or not after.isascii():
             check(prefix + after)
         while True:
@@ -157,17 +162,17 @@ class DurableView:
                 await unknown.pending_commit.finished()
                 continue
             scan = Scan(prefix, {k: e.old is not None for k, e in pending.items()})
-            own = {} if txn is None else {k: v for k, v in txn._writes.items() if k.startswith(prefix)}
+            txn_writes = {} if txn is None else {k: v for k, v in txn._writes.items() if k.startswith(prefix)}
             # Each changed key can remove at most one name. With that many extra names, enough remain.
-            spare = len(scan.present) + len(own)
+            extra = len(scan.present) + len(txn_writes)
             self._scans.add(scan)
-            began = perf_counter()
+            started = perf_counter()
             try:
-                names = await self._physical.list(prefix, after, limit + spare if limit else 0)
+                names = await self._physical.list(prefix, after, limit + extra if limit else 0)
             finally:
                 self._scans.discard(scan)
-                self._lists.observe(perf_counter() - began)
-            if not scan.stale and (not limit or len(scan.present) + len(own) <= spare):
+                self._lists.observe(perf_counter() - started)
+            if not scan.stale and (not limit or len(scan.present) + len(txn_writes) <= extra):
                 break
         present = scan.present
         if txn is not None:
@@ -175,11 +180,12 @@ class DurableView:
                 if key.startswith(prefix):
                     present[key] = entry.new is not None
                     txn._depends_on(entry.pending_commit)
-            for key, value in own.items():
+            for key, value in txn_writes.items():
                 present[key] = value is not None
         return await amended(names, present, prefix, after, limit, partial(self._list, txn=txn))
 
     def _spoil(self, key: str) -> None:
+        """Mark a read of ``key`` that is in flight as stale, so that its result is discarded."""
         load = self._loads.pop(key, None)
         if load is not None:
             load.stale = True

@@ -40,7 +40,7 @@ _WRITING = (
 )
 CREATE = (KV, LARGE, ENTRIES, *_WRITING, f"PRAGMA user_version = {FORMAT}")
 REMOVE = ("DROP VIEW entries", "DROP TABLE kv", "DROP TABLE large")
-"""Much faster than to delete all rows, which runs a trigger for each."""
+"""Dropping the tables is much faster than deleting all rows, which runs a trigger for each."""
 
 _CONVERT = (
     "DROP VIEW IF EXISTS batch",  # the view for writing in format 1
@@ -55,7 +55,7 @@ _UNMOVED = "SELECT k, v FROM kv INDEXED BY unmoved WHERE length(v) > 1000000 LIM
 
 
 def version(connection: sqlite3.Connection) -> int:
-    """The format of a store."""
+    """Return the format version of a store."""
     ((number,),) = connection.execute("PRAGMA user_version")
     return int(number)
 
@@ -72,7 +72,7 @@ def convert(connection: sqlite3.Connection) -> None:
         return
     while row := connection.execute(_UNMOVED).fetchone():
         connection.execute("INSERT INTO entries VALUES (?, ?)", row)
-        connection.execute("PRAGMA wal_checkpoint").fetchall()  # or the log would grow with each row
+        connection.execute("PRAGMA wal_checkpoint").fetchall()  # otherwise the WAL would grow with each row
     connection.execute("DROP INDEX unmoved")
 
 

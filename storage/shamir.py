@@ -20,10 +20,10 @@ MAX_SHARES = 255
 
 
 def split(secret: bytes, shares: int, threshold: int, random_bytes: Callable[[int], bytes] = os.urandom) -> list[bytes]:
-    """Create ``shares`` shares of ``len(secret) + 1`` bytes each. Any ``threshold`` of them give back ``secret``.
+    """Split ``secret`` into ``shares`` shares of ``len(secret) + 1`` bytes, any ``threshold`` of which recover it.
 
-    2 <= threshold <= shares <= 255. Raises InvalidRequest. Fewer shares reveal nothing about the secret, if
-    ``random_bytes`` is truly random.
+    Fewer shares reveal nothing about the secret, provided that ``random_bytes`` is truly random. Raises InvalidRequest
+    unless 2 <= threshold <= shares <= 255.
     """
     if not secret:
         raise InvalidRequest("cannot split an empty secret")
@@ -79,7 +79,7 @@ def _pack(data: bytes) -> int:
 
 
 def _scale(packed: int, scalar: int, size: int) -> int:
-    """Multiply each of the ``size`` bytes packed in an integer by ``scalar``."""
+    """Multiply each of the ``size`` bytes packed in an integer by ``scalar``, in GF(2^8)."""
     ones = int.from_bytes(b"\x01" * size, "big")
     low = ones * 0x7F
     product = 0
@@ -90,7 +90,7 @@ def _scale(packed: int, scalar: int, size: int) -> int:
 
 
 def _invert(a: int) -> int:
-    """1/a, which is a^254."""
+    """Return the multiplicative inverse of ``a`` in GF(2^8), which is a^254."""
     power = a
     for _ in range(6):  # a^2+1, ... : a^127
         power = _scale(_scale(power, power, 1), a, 1)

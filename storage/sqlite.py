@@ -43,10 +43,14 @@ class SqliteStore:
     """A physical store in one SQLite file, which only one process at a time can use."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
-        """``path``: the file, if it ends in ``.db``, ``.sqlite`` or ``.sqlite3``; otherwise a directory in which the
-        file is called ``caveau.sqlite3``. Missing files and directories are created for the owner only."""
-        given = Path(path)
-        self._path = given if given.suffix in {".db", ".sqlite", ".sqlite3"} else given / FILE
+        """Create a store at ``path``.
+
+        ``path`` is the database file if it ends in ``.db``, ``.sqlite`` or ``.sqlite3``. Otherwise it is a directory,
+        in which the file is called ``caveau.sqlite3``. Missing files and directories are created with access for the
+        owner only.
+        """
+        location = Path(path)
+        self._path = location if location.suffix in {".db", ".sqlite", ".sqlite3"} else location / FILE
         self._lock: int | None = None
         self._table: Table | None = None
         self._writer: aiosqlite.Connection | None = None
@@ -60,7 +64,7 @@ class SqliteStore:
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
-        """The only setting is ``path``. Raises InvalidRequest if it is missing."""
+        """Create the store from its only setting, ``path``. Raises InvalidRequest if that is missing."""
         warn_of_unknown('storage "sqlite"', config.keys() - {"path"})
         path = config.get("path")
         if not isinstance(path, str) or not path:
@@ -103,32 +107,35 @@ class SqliteStore:
         return (await self.read_ahead([key])).get(key) if isinstance(value, int) else value
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        """Like ``Physical.list``. A long listing lets other tasks run in between, and may include what they commit."""
+        """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit."""
         return await self._opened().list(prefix, after, limit)
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         return self._opened().keys(prefix, after, limit)
 
     async def read_ahead(self, keys: Sequence[str]) -> dict[str, bytes]:
-        """Like ``ReadsAhead.read_ahead``. Runs on a thread, because reading a page takes milliseconds if it is not in
-        memory or the disk is busy writing it."""
+        """Read several keys in a worker thread, and return the values of those that exist.
+
+        Reading a page takes milliseconds if it is not in memory or the disk is busy writing it.
+        """
         try:
-            if (ahead := self._ahead) is None:
-                ahead = await self._open_ahead()
-            rows = await ahead.execute_fetchall(_GET_SOME, (orjson.dumps(keys).decode(),))
+            if (prefetch_reader := self._ahead) is None:
+                prefetch_reader = await self._open_ahead()
+            rows = await prefetch_reader.execute_fetchall(_GET_SOME, (orjson.dumps(keys).decode(),))
         except (sqlite3.Error, ValueError) as error:  # ValueError: it was closed in the meantime
             raise explain(self._path, error) from error
         return dict(cast("Iterable[tuple[str, bytes]]", rows))
 
     async def _open_ahead(self) -> aiosqlite.Connection:
+        """Open the connection for reads in a worker thread, unless it is already open."""
         async with self._opening_ahead:
             if self._ahead is None:
                 self._opened()
-                ahead = await asyncio.to_thread(_connection, self._path)
-                await ahead
-                await ahead.execute("PRAGMA query_only = ON")
-                await ahead.execute(PAGES)
-                self._ahead = ahead
+                prefetch_reader = await asyncio.to_thread(_connection, self._path)
+                await prefetch_reader
+                await prefetch_reader.execute("PRAGMA query_only = ON")
+                await prefetch_reader.execute(PAGES)
+                self._ahead = prefetch_reader
             return self._ahead
 
     def commit(self, batch: Batch) -> Awaitable[None]:
@@ -138,10 +145,13 @@ class SqliteStore:
 
     @property
     def scratch(self) -> Path:
+        """The directory for temporary snapshot files, next to the database file."""
         return self._path.with_name(f"{self._path.name}.scratch")
 
     async def snapshot(self, path: str) -> int:
-        """Like ``Snapshots.snapshot``. Commits continue in the meantime."""
+        """Copy the store to a new file at ``path`` while commits continue. Return 0, as this store has no commit
+        index.
+        """
         self._opened()
 
         def write() -> int:
@@ -156,7 +166,7 @@ class SqliteStore:
 
     @asynccontextmanager
     async def restoring(self, path: str) -> AsyncIterator[Callable[[], Awaitable[int]]]:
-        """Like ``Snapshots.restoring``. All copying happens in the single commit."""
+        """Yield a function that replaces all data with that of the state file at ``path``, in a single commit."""
 
         async def switch() -> int:
             self._opened()
@@ -166,6 +176,7 @@ class SqliteStore:
         yield switch
 
     async def _replace(self, path: str) -> None:
+        """Replace both tables with those of the SQLite file at ``path``, in one transaction."""
         writer, checkpoints = self._writer, self._checkpoints
         assert writer is not None
         assert checkpoints is not None
@@ -191,15 +202,17 @@ class SqliteStore:
             raise explain(self._path, error) from error
 
     async def _write_group(self, group: Group) -> None:
-        began = perf_counter()
+        """Write a group, complete its future, and start a checkpoint if one is due."""
+        started = perf_counter()
         await self._write(group)
         group.done.set_result(None)
-        self._commits.observe(perf_counter() - began)
+        self._commits.observe(perf_counter() - started)
         self._rows.observe(len(group.rows))
         assert self._checkpoints is not None
         await self._checkpoints.after_commit(len(group.rows), group.size)
 
     async def _write(self, group: Group) -> None:
+        """Write a group atomically: in one statement if it is small, otherwise in an explicit transaction."""
         writer, rows = self._writer, group.rows.items()
         assert writer is not None
         if len(rows) <= ROWS and group.size <= BYTES:
@@ -254,26 +267,28 @@ class SqliteStore:
                 run(connection, (*CREATE, f"PRAGMA application_id = {_APPLICATION}"))
 
     def _connect_reader(self) -> Table:
+        """Open the read connection, and sync the database's directory."""
         reader = connect(self._path)
         # The files exist now. Their directory entries must survive a power failure too.
         sync_path(self._path.parent)
         return Table(self._path, reader)
 
     async def _release(self) -> None:
+        """Close all connections and release the lock."""
         table, self._table = self._table, None
         writer, self._writer = self._writer, None
         checkpoints, self._checkpoints = self._checkpoints, None
-        ahead, self._ahead = self._ahead, None
+        prefetch_reader, self._ahead = self._ahead, None
         lock, self._lock = self._lock, None
         try:
             if table is not None:
                 table.close()
-            if ahead is not None:
-                await ahead.close()
+            if prefetch_reader is not None:
+                await prefetch_reader.close()
             if checkpoints is not None:
                 await checkpoints.close()
             if writer is not None:
-                await writer.close()  # closing the last connection moves the WAL into the file
+                await writer.close()  # closing the last connection checkpoints the WAL
         except sqlite3.Error as error:
             raise explain(self._path, error) from error
         finally:
@@ -281,20 +296,22 @@ class SqliteStore:
                 os.close(lock)
 
     def _opened(self) -> Table:
+        """Return the table reader. Raises StoreError if the store is not open."""
         if self._table is None:
             raise StoreError(f"{self._path}: the store is not open")
         return self._table
 
 
 def _connection(path: Path) -> aiosqlite.Connection:
-    """Prepare a connection with a daemon thread; any other would keep a process alive that ends without ``close``.
+    """Create an aiosqlite connection with a daemon thread, so that the process can exit without ``close``.
 
     A new thread is a daemon if the thread that creates it is one.
     """
-    made: list[aiosqlite.Connection] = []
+    connections: list[aiosqlite.Connection] = []
     creator = Thread(
-        target=lambda: made.append(aiosqlite.connect(path, isolation_level=None, cached_statements=24)), daemon=True
+        target=lambda: connections.append(aiosqlite.connect(path, isolation_level=None, cached_statements=24)),
+        daemon=True,
     )
     creator.start()
     creator.join()
-    return made[0]
+    return connections[0]

@@ -36,9 +36,9 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 ATTEMPTS = 50
-"""How often ``Store.run`` repeats a transaction that keeps conflicting."""
+"""The number of times that ``Store.run`` attempts a transaction that keeps conflicting."""
 _AT_ONCE = 3
-"""How many of these attempts can begin at any time. Later ones wait for their turn."""
+"""The number of attempts that start immediately. Later ones wait in the conflict queue."""
 
 
 class Store(Commits):
@@ -53,8 +53,11 @@ class Store(Commits):
         *,
         follows: bool = False,
     ) -> None:
-        """``physical``: opened and closed by the caller. ``cache_bytes``: size of the cache of decrypted entries.
-        ``follows``: another node writes, and ``invalidate`` reports its changes."""
+        """Create a store on ``physical``, which the caller opens and closes.
+
+        ``cache_bytes`` is the size of the cache of decrypted entries. ``follows`` means that this is a standby: another
+        node writes, and its changes are reported through ``invalidate``.
+        """
         super().__init__(physical, cipher, cache_bytes, metrics or Metrics())
         self._key_limit: int = getattr(physical, "key_limit", 0)
         self._admit: Callable[[], None] | None = getattr(physical, "admit", None)
@@ -86,11 +89,11 @@ class Store(Commits):
         If the handler raises an error, nothing is stored, and the error is raised as soon as everything that the
         handler had read is durable. Raises Unavailable after ``attempts`` conflicts in a row.
         """
-        give_back: Callable[[], None] | None = None
+        release: Callable[[], None] | None = None
         try:
             for attempt in range(attempts):
                 if attempt == _AT_ONCE:
-                    give_back = await self._conflict_queue.take()
+                    release = await self._conflict_queue.take()
                 txn = self.begin()
                 try:
                     try:
@@ -108,14 +111,14 @@ class Store(Commits):
                 finally:
                     self.end(txn)
         finally:
-            if give_back is not None:
-                give_back()
+            if release is not None:
+                release()
         raise Unavailable(
             f"gave up after {attempts} attempts: other requests kept changing what this one reads; try again later"
         )
 
     async def change(self, entries: Mapping[str, bytes | None]) -> None:
-        """Store entries in a transaction of their own, and delete those that are None."""
+        """Write entries in a new transaction. A value of None deletes its key."""
 
         async def work(txn: Transaction) -> None:
             for key, value in entries.items():
@@ -167,6 +170,7 @@ class Store(Commits):
             raise failure(pending_commit.error)
 
     async def _encrypt_large(self, txn: Transaction) -> dict[str, bytes]:
+        """Encrypt the large values of ``txn`` in a worker thread, and return their ciphertexts by key."""
         return {
             key: await self._cipher.encrypt_large(key, value)
             for key, value in txn._writes.items()
@@ -174,11 +178,15 @@ class Store(Commits):
         }
 
     def close(self, reason: type[Unavailable] = Sealed) -> None:
-        """Refuse all further commits with ``reason``. Another Store may soon use the same physical store, and would not
-        see the changes of a request that is still running here."""
+        """Reject all further commits with ``reason``.
+
+        Another ``Store`` may soon use the same physical store, and would not see the changes of a request that is still
+        running here.
+        """
         self._closed = self._closed or reason
 
     def _measure(self, keys: Iterable[str]) -> None:
+        """Raise InvalidRequest if a key is longer than the physical store allows."""
         for key in keys:
             if len(key) * 4 > self._key_limit and len(key.encode()) > self._key_limit:
                 raise InvalidRequest(
@@ -186,14 +194,16 @@ class Store(Commits):
                 )
 
     def _valid(self, txn: Transaction) -> bool:
-        """Whether everything that ``txn`` has read is the same in the current state."""
+        """Return whether everything that ``txn`` has read is unchanged in the current state."""
         history, start = self._history, txn._start
         return start == self._sequence or not (
             history.changed(txn._reads, start) or history.touched(txn._windows, start)
         )
 
     def _extend(self, txn: Transaction) -> None:
-        """Move ``txn`` on to the current state. Raises Conflict if something it has read has changed."""
+        """Advance the snapshot of ``txn`` to the current state. Raises Conflict if something it has read has
+        changed.
+        """
         if not self._valid(txn):
             raise Conflict("another request changed what this one has read")
         txn._start = self._sequence

@@ -1,4 +1,4 @@
-"""The entries of an SQLite store: reading them, and the statements that write them."""
+"""Reads the entries of an SQLite store, and provides the statements that write them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ERASE = "PRAGMA secure_delete = FAST"
 """Deleted data is overwritten only in pages that are written anyway. Otherwise (the default in Debian's SQLite) pages
 would be written twice more, just to erase ciphertext."""
 
-sqlite3.register_adapter(bytes, bytes)  # or sqlite3 looks for one for each value, which doubles the time
+sqlite3.register_adapter(bytes, bytes)  # otherwise sqlite3 looks up an adapter per value, doubling the time
 _GET = "SELECT v FROM entries WHERE k = ?"
 _GET_QUICKLY = (  # the length instead of a long value
     "SELECT CASE typeof(v) WHEN 'integer' THEN"
@@ -35,7 +35,7 @@ _GET_QUICKLY = (  # the length instead of a long value
 _RANGE = "SELECT k FROM kv WHERE k >= ? AND k < ? ORDER BY k"
 _KEYS = "SELECT k FROM kv WHERE k > ? AND k >= ? AND k < ? ORDER BY k LIMIT ?"
 _END = b""  # SQLite sorts every blob after every text
-_TURN = 500  # names that a listing reads before it lets other tasks run
+_TURN = 500  # names listed before yielding to other tasks
 
 _CAUSES = {
     "SQLITE_FULL": "the disk is full",
@@ -63,19 +63,21 @@ def connect(path: Path) -> sqlite3.Connection:
 
 
 def insert(rows: Sequence[tuple[str, bytes | None]]) -> tuple[str, list[str | bytes | None]]:
-    """A single statement for all rows, and its values. The last row is repeated until the number of rows is a multiple
-    of eight. SQLite then needs to keep only a few prepared statements, which are large, and not one for every
-    length."""
-    filled = list(rows)
-    filled += [filled[-1]] * (-len(filled) % 8 if len(filled) > 8 else 0)
-    return "INSERT INTO entries VALUES (?,?)" + ",(?,?)" * (len(filled) - 1), list(chain.from_iterable(filled))
+    """Return a single INSERT statement for all rows, and its parameters.
+
+    Beyond eight rows, the last one is repeated up to a multiple of eight. SQLite then caches only a few prepared
+    statements, which are large, instead of one for every length.
+    """
+    padded = list(rows)
+    padded += [padded[-1]] * (-len(padded) % 8 if len(padded) > 8 else 0)
+    return "INSERT INTO entries VALUES (?,?)" + ",(?,?)" * (len(padded) - 1), list(chain.from_iterable(padded))
 
 
 class Table:
     """The table, read through one connection directly on the thread of the event loop."""
 
     def __init__(self, path: Path, reader: sqlite3.Connection) -> None:
-        """``path``: for error messages."""
+        """Wrap the connection ``reader`` to the database file at ``path``."""
         self.path = path
         self.reader = reader
         self._other: sqlite3.Connection | None = None
@@ -89,8 +91,10 @@ class Table:
             raise explain(path, error) from error
 
     def get(self, key: str) -> bytes | int | None:
-        """The value at ``key``. For one of more than 1 MB, only its length: reading it on the event loop would take too
-        long, so call ``get_in_thread``. Raises StoreError."""
+        """Return the value at ``key``, or only its length if it exceeds 1 MB. Raises StoreError on failure.
+
+        Reading such a value would block the event loop for too long, so call ``get_in_thread`` for it.
+        """
         try:
             row = self.reader.execute(_GET_QUICKLY, (key,)).fetchone()
         except sqlite3.Error as error:
@@ -98,8 +102,10 @@ class Table:
         return None if row is None else row[0]
 
     def get_in_thread(self, key: str) -> bytes | None:
-        """The value at ``key``, however long it is. Call this on another thread. It uses a separate connection, because
-        the event loop would otherwise wait for this one. Raises StoreError."""
+        """Return the value at ``key``, whatever its size. Call this in a worker thread. Raises StoreError on failure.
+
+        It uses a separate connection, so that the event loop does not have to wait for the main one.
+        """
         try:
             if self._other is None:
                 self._other = connect(self.path)
@@ -114,7 +120,7 @@ class Table:
                 connection.close()
 
     def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        """Like ``ListsKeys.keys``."""
+        """Return up to ``limit`` full keys under ``prefix`` that sort after ``after``, at any depth."""
         values = (after, prefix, past(prefix) if prefix else _END, limit)
         try:
             return [key for (key,) in self.reader.execute(_KEYS, values)]
@@ -122,22 +128,22 @@ class Table:
             raise explain(self.path, error) from error
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        """Like ``Physical.list``. A long listing lets other tasks run in between, and may include what they commit."""
+        """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit."""
         low, high = bounds(prefix, after)
         names: list[str] = []
-        turn = 0
+        since_yield = 0
         while True:
             try:
                 rows = self.reader.execute(_RANGE, (low, _END if high is None else high))
                 for (key,) in rows:
                     name = child(prefix, key)
-                    if turn == _TURN or (names and name == names[-1]):
+                    if since_yield == _TURN or (names and name == names[-1]):
                         break  # skip the other keys of a folder
                     names.append(name)
                     if len(names) == limit:
                         break
                     low = past(prefix + name) if name.endswith("/") else key + "\0"
-                    turn += 1
+                    since_yield += 1
                 else:
                     return names
                 rows.close()  # an open cursor would keep its snapshot
@@ -145,13 +151,13 @@ class Table:
                 raise explain(self.path, error) from error
             if len(names) == limit:
                 return names
-            if turn == _TURN:
-                turn = 0
+            if since_yield == _TURN:
+                since_yield = 0
                 await asyncio.sleep(0)
 
 
 def explain(path: Path, error: BaseException) -> StoreError:
-    """A StoreError that names the file and says what to do."""
+    """Convert an SQLite or OS error to a StoreError that names the file and suggests a remedy."""
     if isinstance(error, OSError):
         return StoreError(f"{path}: {error.strerror}")
     name = getattr(error, "sqlite_errorname", "")

@@ -18,7 +18,7 @@ Names = list[str]  # the class below has a method named list
 
 
 LARGE = 1 << 20
-"""Values of more bytes are encrypted in steps."""
+"""Values larger than this many bytes are encrypted in a worker thread."""
 _SLACK = 4096
 
 
@@ -54,6 +54,9 @@ class Transaction:
         self._depends: PendingCommit | None = None  # the last batch in progress from which it has read
 
     async def get(self, key: str) -> bytes | None:
+        """Return the value of ``key``, or None, and add it to the read set. Raises Conflict if earlier reads are
+        stale.
+        """
         if key in self._writes:
             return self._writes[key]
         if key in self._reads:
@@ -75,6 +78,9 @@ class Transaction:
             store._extend(self)
 
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Names:
+        """List the children of ``prefix``, and add the range to the read set. Raises Conflict if earlier reads are
+        stale.
+        """
         store = self._store
         while True:
             names = await store._list(prefix, after, limit, self)
@@ -85,14 +91,17 @@ class Transaction:
             store._extend(self)
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
-        """Set ``key``. Raises InvalidRequest if the key is not valid UTF-8."""
+        """Set ``key``. Raises InvalidRequest if the key is not valid UTF-8.
+
+        With ``new``, the caller asserts that the key does not exist, so it counts as having been read as absent.
+        """
         if not key.isascii():
             check(key)
         if new and key not in self._writes:
             self._reads.setdefault(key, None)  # as if it had been read
         if len(value) < _SLACK:
-            # The output of an encoder can be part of a buffer that is many times larger (orjson: 4 KiB), and may be
-            # kept for long.
+            # Copy small values: an encoder's output can hold a much larger buffer (orjson: 4 KiB), and may be cached
+            # for a long time.
             value = bytes(memoryview(value))
         elif len(value) > LARGE:
             self._large = True
@@ -119,6 +128,7 @@ class Transaction:
         return bool(self._writes or self._callbacks)
 
     def _depends_on(self, pending_commit: PendingCommit) -> None:
+        """Record that this transaction has read from a commit in flight, and so must wait for it to be durable."""
         if self._depends is None or self._depends.sequence < pending_commit.sequence:
             self._depends = pending_commit
 

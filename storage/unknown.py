@@ -1,4 +1,4 @@
-"""Settings that a block of the configuration does not have. As in Vault, the server starts all the same."""
+"""Warns about unknown settings in a configuration block. As in Vault, they do not prevent the server from starting."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ _log = logging.getLogger("caveau.storage")
 
 
 def warn_of_unknown(block: str, names: Iterable[str]) -> None:
-    """Log that the settings ``names`` are ignored, if there are any. ``block``: such as ``storage "raft"``."""
+    """Log that the settings ``names``, if any, are ignored. ``block`` names the block, such as ``storage "raft"``."""
     if listed := ", ".join(sorted(names)):
         _log.warning("%s has no setting %s, which is ignored", block, listed)

@@ -1,5 +1,5 @@
-"""``operator adopt``: takes over the data of a stopped Vault or OpenBao server, so that no client notices.
+"""``operator adopt``: migrates the data of a stopped Vault or OpenBao server, transparently to its clients.
 
-``old_server`` finds what the old server has, and ``takeover`` brings it into an empty store of this one. What belongs
-to no mount has a module each; the data of mounts is the affair of their engines (``Engine.adopt``).
+``old_server`` reads the old server's data, and ``migration`` writes it to an empty Caveau store. Each kind of data that
+belongs to no mount has its own module. Engines migrate the data of their mounts (``Engine.adopt``).
 """

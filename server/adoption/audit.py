@@ -1,4 +1,4 @@
-"""Takes over the audit devices, with the salts with which they hash values."""
+"""Migrates the audit devices, including their HMAC salts."""
 
 from __future__ import annotations
 
@@ -17,18 +17,21 @@ from .old_namespace import OldNamespace
 
 
 async def take_audit_devices(root: OldNamespace) -> None:
+    """Migrate the audit devices and the audited request headers, and report devices that will not work."""
     for table in ("core/audit", "core/local-audit"):
         for device in (root.json(table) or {}).get("entries") or ():
-            place = f"sys/audit/{device['path']}"
+            api_path = f"sys/audit/{device['path']}"
             options = {name: str(value) for name, value in (device.get("options") or {}).items()}
-            given = AuditConfig(type=device["type"], path=device["path"], options=options)
+            audit_config = AuditConfig(type=device["type"], path=device["path"], options=options)
             try:
-                works = await asyncio.to_thread(_works, replace(root.tenant.current.config, audits=(given,)))
+                is_writable = await asyncio.to_thread(
+                    _works, replace(root.tenant.current.config, audits=(audit_config,))
+                )
             except ConfigError as error:
-                root.leave(place, str(error))
+                root.leave(api_path, str(error))
                 continue
-            if not works:
-                root.leave(place, "its file cannot be written: requests are refused until one of the devices works")
+            if not is_writable:
+                root.leave(api_path, "its file cannot be written: requests are refused until one of the devices works")
             salt = root.server.barrier.get(f"audit/{device['uuid']}/salt") or secrets.token_bytes(32)
             entry = Entry(
                 device["path"],
@@ -41,16 +44,18 @@ async def take_audit_devices(root: OldNamespace) -> None:
             await root.tenant.store.change({entry.key: entry.dump()})
             root.took("sys/audit", 1)
     headers = root.json("sys/audited-headers-config/audited-headers") or {}
-    hashed = {name.lower(): bool(each.get("hmac")) for name, each in headers.items()}
-    await root.tenant.store.change({HEADERS: orjson.dumps(hashed)})
+    hmac_by_header = {name.lower(): bool(header_config.get("hmac")) for name, header_config in headers.items()}
+    await root.tenant.store.change({HEADERS: orjson.dumps(hmac_by_header)})
     root.took("sys/config/auditing/request-headers", len(headers))
 
 
 def _works(config: ServerConfig) -> bool:
-    """Whether this user can write the file of an audit device, if it has one. Raises ConfigError if the device cannot
-    be created."""
+    """Return whether this user can write the audit device's file, or True if it has none.
+
+    Raises ConfigError if the device's configuration is invalid.
+    """
     check_audits(config)
     options = config.audits[0].options
     file = Path(options.get("file_path") or options.get("path") or "")
-    # One that is not absolute is ``stdout``, or known only where the server runs
+    # A relative path is either ``stdout`` or depends on the server's working directory, so it cannot be checked.
     return not (file.is_absolute() and obstacle(file, creates_folders=True))

@@ -1,4 +1,4 @@
-"""Takes over whether clients are counted, and which clients there were in each month."""
+"""Migrates the client count configuration and the monthly activity log."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ _KINDS: Final[dict[str, Kind]] = {"entity": "entity", "non-entity-token": "non-e
 
 
 async def take_clients(root: OldNamespace) -> None:
+    """Migrate the client count configuration and the clients that were active in each month."""
     config = root.json(f"{_FOLDER}config") or {}
     if (enabled := config.get("enabled")) in CHOICES:
         months = config.get("retention_months")
@@ -34,11 +35,14 @@ async def take_clients(root: OldNamespace) -> None:
 
 
 def _clients(segment: EntityActivityLog, month: float) -> Iterator[Client]:
-    """The clients of a part of a month, which begins at ``month``. Older servers have stored fewer fields."""
+    """Yield the clients in an activity log segment of the month that starts at ``month``.
+
+    Records written by older servers lack some fields.
+    """
     for record in segment.clients:
         kind = _KINDS.get(record.client_type or ("non-entity-token" if record.non_entity else "entity"))
         if kind is not None:
-            used = float(record.usage_time)
-            used = used if month_of(used) == month_of(month) else month
+            usage_time = float(record.usage_time)
+            usage_time = usage_time if month_of(usage_time) == month_of(month) else month
             namespace = record.namespace_id or ROOT.id
-            yield Client(record.client_id, kind, namespace, record.mount_accessor, float(record.timestamp), used)
+            yield Client(record.client_id, kind, namespace, record.mount_accessor, float(record.timestamp), usage_time)

@@ -1,7 +1,7 @@
-"""Compares what the old server has with what was taken over, by the kinds that operators know by name.
+"""Verifies a migration by comparing the objects of the old server with those in the new store.
 
-Every object of the old server must be in the new store, or be named in the report with the reason, or have ended. This
-looks at the store itself, whatever the code believes that has written there.
+Every old object must be in the new store, be listed in the report with a reason, or have expired. The check reads the
+new store itself instead of trusting the code that wrote it.
 """
 
 from __future__ import annotations
@@ -14,22 +14,25 @@ from ..policy.policies import RESERVED
 from .old_namespace import OldNamespace
 
 Object = tuple[str, str, bool]
-"""Its kind, its path in the API as the report has it, and whether the new server has it."""
+"""An object's kind, its API path as used in the report, and whether the new server has it."""
 
 
 async def count(old: OldNamespace) -> None:
+    """Count the old namespace's objects by kind in the report, recording whether each is in the new store."""
     for objects in (_namespaces, _mounts, _policies, _identity, _tokens, _leases):
         async for kind, path, present in objects(old):
             old.report.count(kind, f"{old.tenant.namespace.path}{path}", present=present)
 
 
 async def _namespaces(old: OldNamespace) -> AsyncIterator[Object]:
+    """Yield each child namespace of the old namespace, and whether it was migrated."""
     for uuid in old.keys("core/namespaces/"):
         path = old.json(f"core/namespaces/{uuid}")["path"]
         yield "namespaces", path.removeprefix(old.tenant.namespace.path), old.tenant.namespaces.at(path) is not None
 
 
 async def _mounts(old: OldNamespace) -> AsyncIterator[Object]:
+    """Yield each secrets engine and auth method that is not built in, and whether it was migrated."""
     for mount in old.mounts():
         if mount.point not in (*SINGLETONS, "auth/token/"):
             kind = "auth methods" if mount.table == "auth" else "secrets engines"
@@ -37,6 +40,7 @@ async def _mounts(old: OldNamespace) -> AsyncIterator[Object]:
 
 
 async def _policies(old: OldNamespace) -> AsyncIterator[Object]:
+    """Yield each ACL policy and password policy, and whether it was migrated."""
     names = set(await old.tenant.policies.names(old.tenant.store))
     for name in old.keys("sys/policy/"):
         if name not in RESERVED:
@@ -47,26 +51,28 @@ async def _policies(old: OldNamespace) -> AsyncIterator[Object]:
 
 
 async def _identity(old: OldNamespace) -> AsyncIterator[Object]:
+    """Yield each entity and group, and whether it was migrated."""
     identity, store = old.tenant.identity, old.tenant.store
     folder = next((f"logical/{mount.uuid}/packer/" for mount in old.mounts() if mount.point == "identity/"), "")
-    for number in old.keys(f"{folder}buckets/"):
-        for id_, _ in old.packed(Empty, f"{folder}buckets/{number}"):
+    for bucket in old.keys(f"{folder}buckets/"):
+        for id_, _ in old.packed(Empty, f"{folder}buckets/{bucket}"):
             yield "entities", f"identity/entity/id/{id_}", await identity.entities.get(store, id_) is not None
-    for number in old.keys(f"{folder}group/buckets/"):
-        for id_, _ in old.packed(Empty, f"{folder}group/buckets/{number}"):
+    for bucket in old.keys(f"{folder}group/buckets/"):
+        for id_, _ in old.packed(Empty, f"{folder}group/buckets/{bucket}"):
             yield "groups", f"identity/group/id/{id_}", await identity.groups.get(store, id_) is not None
 
 
 async def _tokens(old: OldNamespace) -> AsyncIterator[Object]:
+    """Yield each token, and whether it was migrated."""
     tokens, store = old.tenant.tokens, old.tenant.store
     for name in old.keys("sys/token/id/"):
         if token := old.json(f"sys/token/id/{name}"):
-            here = await tokens.by_key(store, tokens.hash(token["id"]))
-            yield "tokens", f"auth/token/accessors/{token.get('accessor')}", here is not None
+            migrated = await tokens.by_key(store, tokens.hash(token["id"]))
+            yield "tokens", f"auth/token/accessors/{token.get('accessor')}", migrated is not None
 
 
 async def _leases(old: OldNamespace) -> AsyncIterator[Object]:
-    """The leases of secrets. Those of tokens are taken over with the tokens."""
+    """Yield each secret lease, and whether it was migrated. Token leases are migrated with their tokens."""
     for name in old.keys("sys/expire/id/"):
         if (lease := old.json(f"sys/expire/id/{name}")) and lease.get("secret"):
             id_ = str(lease["lease_id"])
@@ -76,13 +82,13 @@ async def _leases(old: OldNamespace) -> AsyncIterator[Object]:
 _KNOWN = {
     "": {
         "audit", "auth", "core", "logical", "namespaces", "raftchunking", "sys",
-        "pki-certificate-counts",  # numbers for invoices
+        "pki-certificate-counts",  # used only for billing
     },
     "core/": {
-        # taken over
+        # migrated
         "audit", "auth", "cluster", "index-header-hmac-key", "keyring", "local-audit", "local-auth", "local-mounts",
         "login", "mounts", "namespaces", "plugin-catalog", "raft",
-        # The new server has its own, or there is only something in it while the old one runs.
+        # The new server creates its own, or these hold data only while the old server is running.
         "canary-keyring", "hsm", "initialize-lock", "leader", "lock", "master", "migration", "poison-pill",
         "recovery-config", "recovery-key", "recovery-keys-backup", "recovery-seal-config", "root-key", "seal-config",
         "seal-gen-info", "shamir-kek", "unseal-keys-backup", "upgrade", "versions", "wrapping",
@@ -90,15 +96,17 @@ _KNOWN = {
     "sys/": {
         "audited-headers-config", "config", "expire", "external-keys", "login-mfa", "mfa", "password_policy", "policy",
         "policy-egp", "policy-rgp", "quotas", "token", "uiconfig",
-        "counters", "uiconfig_plaintext",  # clients, which are taken over; a copy for a sealed server
-        "billing",  # numbers for invoices
+        "counters", "uiconfig_plaintext",  # client counts (migrated); a copy for use while sealed
+        "billing",  # used only for billing
     },
 }  # fmt: skip
 
 
 def report_unknown(old: OldNamespace) -> None:
-    """Name what the old server has stored and this version does not know, so that nothing is lost without a word."""
-    for folder, known in _KNOWN.items():
+    """Report storage prefixes of the old server that this version does not recognize, so that nothing is lost
+    silently.
+    """
+    for folder, known_names in _KNOWN.items():
         for name in old.server.barrier.names(old.prefix + folder):
-            if name.rstrip("/") not in known:
+            if name.rstrip("/") not in known_names:
                 old.leave(f"{folder}{name}", "this version does not know this data")

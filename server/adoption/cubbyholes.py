@@ -1,4 +1,4 @@
-"""Takes over the cubbyholes of tokens, and the responses that wrapping tokens hold."""
+"""Migrates the cubbyholes of tokens, including the wrapped responses of wrapping tokens."""
 
 from __future__ import annotations
 
@@ -17,39 +17,43 @@ from .old_server import OldServer
 
 
 class Cubbyholes:
+    """Migrates the cubbyholes of one namespace, and tracks which of them have not been migrated yet."""
+
     def __init__(self, old: OldNamespace) -> None:
         self._old = old
-        self._mount = next((each for each in old.mounts() if each.type == "cubbyhole"), None)
+        self._mount = next((mount for mount in old.mounts() if mount.type == "cubbyhole"), None)
         self._left = set(self._mount.names()) if self._mount else set[str]()
 
     def take(self, txn: Transaction, key: str, token: Mapping[str, Any], salted: str) -> bool:
-        """Take over the cubbyhole that a token has here. Returns whether it has one. ``key`` is that of the token here,
-        and ``salted`` its name in the old store."""
+        """Migrate a token's cubbyhole in this namespace, and return whether it has one.
+
+        ``key`` is the token's key in the new store, and ``salted`` is its salted ID in the old store.
+        """
         if self._mount is None:
             return False
-        # One whose text a user has chosen has no other id, nor has an old one.
-        named = hashlib.sha1((self._mount.uuid + salted).encode(), usedforsecurity=False).hexdigest()
-        folder = f"{token.get('cubbyhole_id') or named}/"
+        # Tokens with a user-chosen ID, and old tokens, have no cubbyhole ID: it is derived from the salted ID.
+        derived_id = hashlib.sha1((self._mount.uuid + salted).encode(), usedforsecurity=False).hexdigest()
+        folder = f"{token.get('cubbyhole_id') or derived_id}/"
         if folder not in self._left:
             return False
-        place = f"{cubbyholes(self._old.tenant.namespace)}{key}/"
+        new_prefix = f"{cubbyholes(self._old.tenant.namespace)}{key}/"
         for name in self._mount.keys(folder):
             raw, path = self._mount.get(name), name.removeprefix(folder)
             if raw is None:
                 continue
             if token.get("policies") == [WRAPPING_POLICY] and path == "wrapinfo":
                 raw = orjson.dumps(_about(orjson.loads(raw), self._mount.json(f"{folder}response")))
-            txn.put(place + path, raw.strip(), new=True)
+            txn.put(new_prefix + path, raw.strip(), new=True)
         txn.on_commit(lambda: self._left.discard(folder))
         return True
 
     async def take_visits(self) -> None:
-        """Take over the cubbyholes in this namespace that belong to tokens of the namespaces above."""
+        """Migrate the cubbyholes in this namespace that belong to tokens of ancestor namespaces."""
         tenant = self._old.tenant
-        above = tenant.namespace
-        while self._left and above.path and (parent := tenant.namespaces.at(above.parent)) is not None:
-            above = parent
-            prefix = f"namespaces/{above.uuid}/" if above.path else ""
+        ancestor = tenant.namespace
+        while self._left and ancestor.path and (parent := tenant.namespaces.at(ancestor.parent)) is not None:
+            ancestor = parent
+            prefix = f"namespaces/{ancestor.uuid}/" if ancestor.path else ""
             for keys in groups(self._old.server.copy.keys(f"{prefix}sys/token/id/")):
                 async with self._old.changing() as txn:
                     for name in keys:
@@ -60,7 +64,7 @@ class Cubbyholes:
                             txn.put(visits(key) + tenant.namespace.id, b"")
 
     def _token(self, key: str) -> Any:
-        """A token of a namespace above, which can have another seal."""
+        """Read the stored token of an ancestor namespace, which may have a different seal. Return None if not found."""
         server: OldServer | None = self._old.server
         while server is not None:
             if token := server.barrier.json(key):
@@ -69,9 +73,9 @@ class Cubbyholes:
         return None
 
 
-def _about(info: Mapping[str, Any], kept: Mapping[str, Any] | None) -> dict[str, Any]:
-    """The metadata of a wrapped response, as ``Wrapped`` has it."""
-    response = orjson.loads((kept or {}).get("response") or b"{}")
+def _about(info: Mapping[str, Any], stored_response: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Convert Vault's wrap info and stored response to the metadata format of ``Wrapped``."""
+    response = orjson.loads((stored_response or {}).get("response") or b"{}")
     return {
         "creation_path": info["creation_path"],
         "creation_time": moment(info["creation_time"]),

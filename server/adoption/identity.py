@@ -1,4 +1,4 @@
-"""Takes over entities with their aliases and second factors, groups, and the rules for which logins need a factor."""
+"""Migrates entities with their aliases and MFA secrets, groups, MFA methods and login enforcements."""
 
 from __future__ import annotations
 
@@ -27,25 +27,29 @@ from .old_namespace import OldNamespace, groups
 
 
 async def take_entities(old: OldNamespace, mount: str) -> None:
-    """``mount`` is the folder of the old identity mount."""
-    taken, place, folder = 0, "identity/entity", f"{mount}packer/"
-    for number in old.keys(f"{folder}buckets/"):
-        apart = old.packed(proto.LocalAliases, f"{folder}local-aliases/buckets/{number}")
-        local = {id_: stored.aliases for id_, stored in apart}
-        for entities in groups(old.packed(proto.Entity, f"{folder}buckets/{number}")):
+    """Migrate all entities with their aliases and TOTP secrets. ``mount`` is the old identity mount's storage
+    prefix.
+    """
+    migrated, api_path, folder = 0, "identity/entity", f"{mount}packer/"
+    for bucket in old.keys(f"{folder}buckets/"):
+        local_aliases = old.packed(proto.LocalAliases, f"{folder}local-aliases/buckets/{bucket}")
+        local = {id_: stored.aliases for id_, stored in local_aliases}
+        for entities in groups(old.packed(proto.Entity, f"{folder}buckets/{bucket}")):
             async with old.changing() as txn:
-                for id_, given in entities:
-                    aliases = [_alias(each) for each in (*given.aliases, *local.get(id_, ()))]
-                    entity = await _distinct(old, txn, _entity(given), aliases)
+                for id_, old_entity in entities:
+                    aliases = [_alias(alias) for alias in (*old_entity.aliases, *local.get(id_, ()))]
+                    entity = await _distinct(old, txn, _entity(old_entity), aliases)
                     old.tenant.identity.entities.save(txn, entity)
-                    _take_factors(old, txn, given)
-            taken += len(entities)
-            old.report.told(old.tenant.namespace.path + place, taken)
-    old.took(place, taken)
+                    _take_factors(old, txn, old_entity)
+            migrated += len(entities)
+            old.report.told(old.tenant.namespace.path + api_path, migrated)
+    old.took(api_path, migrated)
 
 
 async def _distinct(old: OldNamespace, txn: Transaction, entity: Entity, aliases: list[Alias]) -> Entity:
-    """Add the aliases to an entity, except those that another one has."""
+    """Return the entity with a unique name and its aliases. Aliases that another entity has are skipped and
+    reported.
+    """
     other = await old.tenant.identity.entities.by_name(txn, entity.name)
     entity = replace(entity, name=_distinct_name(old, "entity", entity, other))
     for alias in aliases:
@@ -53,17 +57,17 @@ async def _distinct(old: OldNamespace, txn: Transaction, entity: Entity, aliases
         if other is None:
             entity = entity.holding(alias)
         else:
-            why = f"entity {other.id} has the same alias, and gets the logins"
-            old.leave(f"identity/entity-alias/id/{alias.id}", why)
+            reason = f"entity {other.id} has the same alias, and gets the logins"
+            old.leave(f"identity/entity-alias/id/{alias.id}", reason)
     return entity
 
 
-def _take_factors(old: OldNamespace, txn: Transaction, given: proto.Entity) -> None:
-    """Take over the keys of authenticator apps, which are apart from their settings."""
-    id_ = given.id
-    for method, secret in given.mfa_secrets.items():
-        place = f"sys/mfa/totpkeys/{method}/{id_}"
-        stored = old.json(place) or old.server.barrier.json(place)
+def _take_factors(old: OldNamespace, txn: Transaction, old_entity: proto.Entity) -> None:
+    """Migrate an entity's TOTP secrets, whose keys the old server stores separately from their parameters."""
+    id_ = old_entity.id
+    for method, secret in old_entity.mfa_secrets.items():
+        storage_key = f"sys/mfa/totpkeys/{method}/{id_}"
+        stored = old.json(storage_key) or old.server.barrier.json(storage_key)
         if stored is None:
             old.leave(f"identity/entity/id/{id_}", f"it has no key for the MFA method {method}")
         else:
@@ -72,35 +76,37 @@ def _take_factors(old: OldNamespace, txn: Transaction, given: proto.Entity) -> N
 
 
 async def take_groups(old: OldNamespace, mount: str) -> None:
-    folder, known, members = f"{mount}packer/group/buckets/", set[str](), defaultdict[str, list[str]](list)
+    """Migrate all groups with their members. ``mount`` is the old identity mount's storage prefix."""
+    folder, group_ids, members = f"{mount}packer/group/buckets/", set[str](), defaultdict[str, list[str]](list)
     buckets = list(old.keys(folder))
-    for number in buckets:
-        for id_, given in old.packed(proto.Group, folder + number):
-            known.add(id_)
-            for parent in given.parent_group_ids:
+    for bucket in buckets:
+        for id_, old_group in old.packed(proto.Group, folder + bucket):
+            group_ids.add(id_)
+            for parent in old_group.parent_group_ids:
                 members[parent].append(id_)
-    for number in buckets:
-        for id_, given in old.packed(proto.Group, folder + number):
-            group = _group(given)
+    for bucket in buckets:
+        for id_, old_group in old.packed(proto.Group, folder + bucket):
+            group = _group(old_group)
             group = replace(
                 group,
                 member_groups=tuple(sorted(members[id_])),
-                parents=tuple(sorted(known.intersection(group.parents))),
+                parents=tuple(sorted(group_ids.intersection(group.parents))),
             )
             async with old.changing() as txn:
                 other = await old.tenant.identity.groups.by_name(txn, group.name)
                 group = replace(group, name=_distinct_name(old, "group", group, other))
                 old.tenant.identity.groups.save(txn, group)
-            await _take_members(old, group, list(given.member_entity_ids))
-    old.took("identity/group", len(known))
+            await _take_members(old, group, list(old_group.member_entity_ids))
+    old.took("identity/group", len(group_ids))
 
 
 async def _take_members(old: OldNamespace, group: Group, ids: list[str]) -> None:
+    """Add the entities ``ids`` to a group, and report how many of them are not in this namespace."""
     missing = 0
-    for some in groups(ids):
+    for batch in groups(ids):
         async with old.changing() as txn:
-            for id_ in some:
-                profile = await old.tenant.identity.profile(txn, id_)  # another one, if the entity was merged
+            for id_ in batch:
+                profile = await old.tenant.identity.profile(txn, id_)  # has a different ID if the entity was merged
                 if profile is None:
                     missing += 1
                 else:
@@ -110,11 +116,14 @@ async def _take_members(old: OldNamespace, group: Group, ids: list[str]) -> None
 
 
 def _distinct_name(old: OldNamespace, kind: str, new: Entity | Group, other: Entity | Group | None) -> str:
-    """Old servers can have names that differ only in case. The first one with a name keeps it."""
+    """Return the name for ``new``, with its ID appended if ``other`` already has that name.
+
+    Old servers can have names that differ only in case. The first object with a name keeps it.
+    """
     if other is None:
         return new.name
-    why = f"its id is added to its name, since {other.id} has the same name"
-    old.leave(f"identity/{kind}/id/{new.id}", why)
+    reason = f"its id is added to its name, since {other.id} has the same name"
+    old.leave(f"identity/{kind}/id/{new.id}", reason)
     return f"{new.name}-{new.id}"
 
 
@@ -157,12 +166,13 @@ def _group(stored: proto.Group) -> Group:
 
 
 async def take_mfa(old: OldNamespace) -> None:
+    """Migrate the MFA methods and login enforcements of a namespace."""
     mfa = old.tenant.identity.mfa
 
-    async def take_method(txn: Transaction, id_: str, stored: proto.MfaConfig) -> None:
+    async def migrate_method(txn: Transaction, id_: str, stored: proto.MfaConfig) -> None:
         mfa.methods.put(txn, stored.id, Method(stored.id, stored.name, _settings(stored)))
 
-    async def take_enforcement(txn: Transaction, id_: str, stored: proto.MfaEnforcementConfig) -> None:
+    async def migrate_enforcement(txn: Transaction, id_: str, stored: proto.MfaEnforcementConfig) -> None:
         enforcement = Enforcement(
             id=stored.id,
             name=stored.name,
@@ -175,9 +185,9 @@ async def take_mfa(old: OldNamespace) -> None:
         mfa.enforcements.put(txn, stored.name, enforcement)
 
     folder, path = "sys/login-mfa/method/", "identity/mfa/method"
-    await old.take_each(folder, path, take_method, read=partial(old.message, proto.MfaConfig))
+    await old.take_each(folder, path, migrate_method, read=partial(old.message, proto.MfaConfig))
     folder, path = "sys/login-mfa/enforcement/", "identity/mfa/login-enforcement"
-    await old.take_each(folder, path, take_enforcement, read=partial(old.message, proto.MfaEnforcementConfig))
+    await old.take_each(folder, path, migrate_enforcement, read=partial(old.message, proto.MfaEnforcementConfig))
 
 
 def _codes(stored: proto.TotpConfig | proto.TotpSecret) -> dict[str, Any]:

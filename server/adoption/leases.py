@@ -1,4 +1,4 @@
-"""Takes over the leases of secrets. They keep their ids, and end when they would have ended on the old server."""
+"""Migrates secret leases. They keep their IDs and their expiration times."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from ..namespaces.tenant import Tenant
 from ..tokens.tokens import TokenEntry
 from .old_namespace import OldNamespace, groups
 
-_BATCH = 2  # type of a token
+_BATCH = 2  # Vault's stored value for batch tokens
 
 
 async def take_leases(old: OldNamespace) -> None:
-    """Take over the leases of a namespace. Those of tokens belong to the tokens, which must be there already."""
-    stranded = Counter[str]()
+    """Migrate the secret leases of a namespace. The tokens, which include their own leases, must be migrated first."""
+    without_mount = Counter[str]()
     for names in groups(old.keys("sys/expire/id/")):
         entries = []
         async with old.changing() as txn:
@@ -29,20 +29,20 @@ async def take_leases(old: OldNamespace) -> None:
             for entry in entries:
                 old.tenant.leases.add(txn, entry)
         old.took("sys/leases/", len(entries))
-        stranded.update(entry.path for entry in entries if old.tenant.router.match(entry.id) is None)
-    for path, number in stranded.items():
+        without_mount.update(entry.path for entry in entries if old.tenant.router.match(entry.id) is None)
+    for path, count in without_mount.items():
         old.leave(
-            path, f"nothing here can revoke what was issued for its {number} leases; they will be listed as irrevocable"
+            path, f"nothing here can revoke what was issued for its {count} leases; they will be listed as irrevocable"
         )
 
 
 async def _entry(txn: Transaction, tenant: Tenant, lease: Mapping[str, Any]) -> LeaseEntry:
-    """The lease here. It ends at once if its token does not exist any more."""
+    """Convert an old lease to a ``LeaseEntry``. The lease expires immediately if its token no longer exists."""
     id_, secret, now = str(lease["lease_id"]), lease["secret"], tenant.clock.time()
     internal = dict(secret.get("internal_data") or {})
     kind = str(internal.pop("secret_type", ""))
-    found = tenant.router.match(id_)
-    known = (kind, internal) if found is None else found[0].engine.adopted_lease(kind, internal)
+    route = tenant.router.match(id_)
+    adopted = (kind, internal) if route is None else route[0].engine.adopted_lease(kind, internal)
     token = await _token(txn, tenant, lease)
     expire_time, error = moment(lease.get("expire_time")), str(lease.get("revokeErr") or "")[:ERROR_LENGTH]
     if error or (token is None and lease.get("client_token")):
@@ -50,14 +50,14 @@ async def _entry(txn: Transaction, tenant: Tenant, lease: Mapping[str, Any]) -> 
     is_batch = token is not None and token.type == "batch"
     return LeaseEntry(
         id_,
-        known[0] if known else "",
+        adopted[0] if adopted else "",
         issue_time=moment(lease.get("issue_time")),
         expire_time=expire_time,
         due=now + DAY if error else expire_time,
         ttl=seconds(secret.get("lease")),
         max_ttl=seconds(secret.get("max_ttl")),
-        renewable=bool(secret.get("renewable")) and known is not None,
-        internal=known[1] if known else {},
+        renewable=bool(secret.get("renewable")) and adopted is not None,
+        internal=adopted[1] if adopted else {},
         token="" if token is None else token.parent if is_batch else token.key,
         bound=token.expire_time if token is not None and is_batch else 0.0,
         last_renewal=moment(lease.get("last_renewal_time")),
@@ -67,8 +67,8 @@ async def _entry(txn: Transaction, tenant: Tenant, lease: Mapping[str, Any]) -> 
 
 
 async def _token(txn: Transaction, tenant: Tenant, lease: Mapping[str, Any]) -> TokenEntry | None:
-    """The token with which a lease ends."""
-    text = str(lease.get("client_token") or "")
+    """Return the migrated token that owns a lease, or None if it does not exist."""
+    token_id = str(lease.get("client_token") or "")
     if lease.get("token_type") == _BATCH:
-        return await tenant.tokens.lookup(txn, text)
-    return await tenant.tokens.by_key(txn, tenant.tokens.hash(text))  # even if it has expired: both end together then
+        return await tenant.tokens.lookup(txn, token_id)
+    return await tenant.tokens.by_key(txn, tenant.tokens.hash(token_id))  # even if expired: both are then revoked

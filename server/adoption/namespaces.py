@@ -1,4 +1,4 @@
-"""Takes over the namespaces of OpenBao, each before the data in it."""
+"""Migrates OpenBao namespaces. Each namespace is created before its data is migrated."""
 
 from __future__ import annotations
 
@@ -13,40 +13,44 @@ from .old_namespace import OldNamespace
 from .old_server import OldServer
 
 
-async def take_namespaces(parent: OldNamespace, ask: AskShares) -> AsyncIterator[OldNamespace]:
-    """Create the namespaces directly below one. Raises WrongKeys."""
+async def take_namespaces(parent: OldNamespace, get_shares: AskShares) -> AsyncIterator[OldNamespace]:
+    """Create and yield the direct children of a namespace.
+
+    Raises WrongKeys if the unseal keys for a namespace with its own seal are wrong.
+    """
     server, report = parent.server, parent.report
     for uuid in parent.keys("core/namespaces/"):
-        given = parent.json(f"core/namespaces/{uuid}")
-        path, prefix = given["path"], f"namespaces/{uuid}/"
-        if given.get("tainted"):
+        stored = parent.json(f"core/namespaces/{uuid}")
+        path, prefix = stored["path"], f"namespaces/{uuid}/"
+        if stored.get("tainted"):
             report.leave(path, "its removal was not finished on the old server")
             continue
-        opened = server
+        child_server = server
         if server.copy.get(f"{prefix}core/keyring") is not None:
-            barrier = open_namespace(server.copy, server.barrier, ask, path, prefix)
+            barrier = open_namespace(server.copy, server.barrier, get_shares, path, prefix)
             if barrier is None:
                 report.leave(
                     path, "it has its own seal: give its unseal keys with -namespace-keys-file to take it over"
                 )
                 continue
             report.leave(path, "it has no seal of its own here: the seal of the server protects it")
-            if given.get("manually_sealed") and not given.get("unlock_key"):
+            if stored.get("manually_sealed") and not stored.get("unlock_key"):
                 report.leave(
                     path, f"somebody had sealed it, so it is locked here: open it with `caveau namespace unlock {path}`"
                 )
-                given = {**given, "unlock_key": secrets.token_urlsafe()}
-            opened = OldServer(server.copy, barrier, server)
-        yield OldNamespace(opened, prefix, await _create(parent, uuid, given), report)
+                stored = {**stored, "unlock_key": secrets.token_urlsafe()}
+            child_server = OldServer(server.copy, barrier, server)
+        yield OldNamespace(child_server, prefix, await _create(parent, uuid, stored), report)
 
 
-async def _create(old: OldNamespace, uuid: str, given: Mapping[str, Any]) -> Tenant:
+async def _create(old: OldNamespace, uuid: str, stored: Mapping[str, Any]) -> Tenant:
+    """Create a child of ``old`` from its stored entry, keeping its IDs and its API lock, and return its tenant."""
     parent = old.tenant
-    namespaces, name = parent.namespaces, given["path"].removeprefix(parent.namespace.path).strip("/")
+    namespaces, name = parent.namespaces, stored["path"].removeprefix(parent.namespace.path).strip("/")
     async with old.changing() as txn:
-        metadata = dict(given.get("custom_metadata") or {})
-        made = await namespaces.create(txn, parent, name, metadata, uuid, given["id"])
-    if key := given.get("unlock_key"):
+        metadata = dict(stored.get("custom_metadata") or {})
+        namespace = await namespaces.create(txn, parent, name, metadata, uuid, stored["id"])
+    if key := stored.get("unlock_key"):
         async with old.changing() as txn:
-            made = await namespaces.change(txn, made, unlock_key=hash_unlock_key(key))
-    return await namespaces.tenant(made)
+            namespace = await namespaces.change(txn, namespace, unlock_key=hash_unlock_key(key))
+    return await namespaces.tenant(namespace)

@@ -1,4 +1,4 @@
-"""Writes the data of a mount while this server takes over that of an old one."""
+"""Writes a mount's data to the new store during a migration."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ _GROUP, _GROUP_BYTES = 500, 4 << 20
 
 
 class NewData:
-    """Implements ``NewMount`` of ``framework/adoption.py``. ``prefix`` is that of the new keys."""
+    """A buffered writer that implements ``NewMount`` of ``framework/adoption.py``. ``prefix`` is the new storage
+    prefix.
+    """
 
     def __init__(self, old: OldNamespace, prefix: str, point: str) -> None:
         self._old, self._store, self._report = old, old.tenant.store, old.report
@@ -29,6 +31,7 @@ class NewData:
         self._size = self._written = 0
 
     async def put(self, key: str, value: bytes) -> None:
+        """Buffer an entry, and flush if the batch is full. A key that is not valid UTF-8 is skipped and reported."""
         if not key.isascii() and any("\ud800" <= character <= "\udfff" for character in key):
             self.leave("", f"an entry whose name is not UTF-8 is left out: {key!a}")
             return
@@ -38,6 +41,7 @@ class NewData:
             await self.flush()
 
     async def flush(self) -> None:
+        """Write the buffered entries in one transaction, and report the progress."""
         entries, self._waiting, self._size = self._waiting, {}, 0
         if entries:
             async with self._old.changing() as txn:
@@ -47,36 +51,41 @@ class NewData:
             self._report.told(self._place, self._written)
 
     async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
+        """Flush, then run ``work`` in a transaction on the mount's new storage and return its result."""
         await self.flush()
         return await self._store.run(lambda txn: work(PrefixView(txn, self._prefix)))
 
     def leave(self, what: str, why: str) -> None:
+        """Report that a path within the mount was not migrated, or only partly, and why."""
         self._report.leave(self._place + what, why)
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
+        """Report how many objects of a kind were read, and how many entries the new store has in ``folders``."""
         written = [await self.count_below(folder) for folder in folders]
         self._report.count_all(kind, self._place, read, sum(written))
 
     async def count_below(self, folder: str = "") -> int:
-        """The number of entries that the new store has in a folder of this mount, at any depth."""
+        """Return the number of entries in a folder of the new mount, at any depth."""
         await self.flush()
-        found, after = 0, ""
+        total, after = 0, ""
         while keys := await self._store.keys(self._prefix + folder, after, _GROUP):
-            found, after = found + len(keys), keys[-1]
-        return found
+            total, after = total + len(keys), keys[-1]
+        return total
 
 
-async def keep(old: OldNamespace, mount: OldData, why: str) -> None:
-    """Keep the data of a mount that this version cannot use. A later one enables it: see ``namespaces/kept_mounts.py``.
+async def keep(old: OldNamespace, mount: OldData, reason: str) -> None:
+    """Preserve the data of a mount that this version cannot use, so that a later version can enable it.
 
-    namespaces/<id>/adopted/<uuid>/mount          the entry in the old mount table, and whether Vault has written it
-    namespaces/<id>/adopted/<uuid>/data/<key>     an entry of its data, with slashes escaped in the key
+    See ``namespaces/kept_mounts.py``. The storage layout is:
+
+        namespaces/<id>/adopted/<uuid>/mount          the old mount table entry, and whether Vault wrote it
+        namespaces/<id>/adopted/<uuid>/data/<key>     a data entry, with the slashes in its key escaped
     """
-    place = old.tenant.namespace.path + mount.point
-    new = NewData(old, f"{old.tenant.namespace.prefix}adopted/{mount.uuid}/", mount.point)
-    await new.put("mount", orjson.dumps({"entry": dict(mount.entry), "is_vault": mount.is_vault}))
+    api_path = old.tenant.namespace.path + mount.point
+    writer = NewData(old, f"{old.tenant.namespace.prefix}adopted/{mount.uuid}/", mount.point)
+    await writer.put("mount", orjson.dumps({"entry": dict(mount.entry), "is_vault": mount.is_vault}))
     for key in mount.keys(""):
         if (value := mount.get(key)) is not None:
-            await new.put(f"data/{escape(key)}", value)
-    await new.flush()
-    old.report.kept[place] = why
+            await writer.put(f"data/{escape(key)}", value)
+    await writer.flush()
+    old.report.kept[api_path] = reason

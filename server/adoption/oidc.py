@@ -1,4 +1,4 @@
-"""Takes over identity tokens and the OpenID provider: keys, roles, clients, and who may use them."""
+"""Migrates the identity token and OIDC provider configuration: keys, roles, clients, scopes and assignments."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from .old_namespace import OldNamespace
 
 
 class TakeOidc:
-    """``folder`` is that of the old identity mount."""
+    """Migrates the OIDC objects of a namespace. ``folder`` is the old identity mount's storage prefix."""
 
     def __init__(self, old: OldNamespace, folder: str) -> None:
         mount = old.tenant.router["identity/"]
@@ -30,13 +30,14 @@ class TakeOidc:
         self._old, self._folder = old, folder
 
     async def run(self) -> None:
+        """Migrate the issuer setting and all OIDC objects."""
         config = f"{self._folder}oidc_tokens/config"
-        # Its key ends in a slash, unless the store was moved to another one.
+        # The key ends in a slash, unless the data was once migrated to another storage backend.
         issuer = (self._old.json(f"{config}/") or self._old.json(config) or {}).get("issuer")
         if issuer:
             async with self._old.changing() as txn:
                 self._engine.oidc.settings.put(PrefixView(txn, self._prefix), "issuer", Config(issuer))
-        for kind, folder, take in (
+        for kind, folder, migrate in (
             ("key", "oidc_tokens/named_keys/", self._take_key),
             ("role", "oidc_tokens/roles/", self._take_role),
             ("assignment", "oidc_provider/assignment/", self._same(self._engine.oidc.assignments, Assignment)),
@@ -44,30 +45,31 @@ class TakeOidc:
             ("client", "oidc_provider/client/", self._take_client),
             ("provider", "oidc_provider/provider/", self._same(self._engine.oidc.providers, Provider)),
         ):
-            await self._old.take_each(self._folder + folder, f"identity/oidc/{kind}", take)
+            await self._old.take_each(self._folder + folder, f"identity/oidc/{kind}", migrate)
 
-    async def _take_key(self, txn: Transaction, name: str, given: Mapping[str, Any]) -> None:
-        algorithm = given["signing_algorithm"]
+    async def _take_key(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+        """Migrate a named key with its current, next and unexpired retired key pairs, and schedule its rotation."""
+        algorithm = stored["signing_algorithm"]
         if algorithm not in signing.ALGORITHMS:
             raise InvalidRequest(f"unknown signing algorithm {algorithm}")
-        verification = seconds(given["verification_ttl"])
+        verification_ttl = seconds(stored["verification_ttl"])
         pairs = [
-            await asyncio.to_thread(signing.of_jwk, jwk) if (jwk := given.get(which)) else None
-            for which in ("signing_key", "next_signing_key")
+            await asyncio.to_thread(signing.of_jwk, jwk) if (jwk := stored.get(field_name)) else None
+            for field_name in ("signing_key", "next_signing_key")
         ]
         current, now = {pair.kid for pair in pairs if pair}, self._old.tenant.clock.time()
         retired = list[tuple[float, Mapping[str, str]]]()
-        for each in given.get("key_ring") or ():
-            kid, end = each["key_id"], moment(each.get("expire_at")) or now + verification
+        for ring_entry in stored.get("key_ring") or ():
+            kid, expire_time = ring_entry["key_id"], moment(ring_entry.get("expire_at")) or now + verification_ttl
             jwk = self._old.json(f"{self._folder}oidc_tokens/public_keys/{kid}")
-            if kid not in current and jwk is not None and end > now:
-                retired.append((end, jwk))
+            if kid not in current and jwk is not None and expire_time > now:
+                retired.append((expire_time, jwk))
         key = Key(
             algorithm=algorithm,
-            rotation_period=seconds(given["rotation_period"]),
-            verification_ttl=verification,
-            allowed_client_ids=tuple(given.get("allowed_client_ids") or ()),
-            next_rotation=moment(given["next_rotation"]) if pairs[0] else 0.0,
+            rotation_period=seconds(stored["rotation_period"]),
+            verification_ttl=verification_ttl,
+            allowed_client_ids=tuple(stored.get("allowed_client_ids") or ()),
+            next_rotation=moment(stored["next_rotation"]) if pairs[0] else 0.0,
             signing=pairs[0],
             following=pairs[1],
             retired=tuple(retired),
@@ -76,32 +78,32 @@ class TakeOidc:
         if key.next_rotation:
             self._old.tenant.expiry.add(txn, key.next_rotation, ROTATION, name)
 
-    async def _take_role(self, txn: Transaction, name: str, given: Mapping[str, Any]) -> None:
+    async def _take_role(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
         view = PrefixView(txn, self._prefix)
-        role = Role(given["key"], given["client_id"], given.get("template") or "", seconds(given["token_ttl"]))
+        role = Role(stored["key"], stored["client_id"], stored.get("template") or "", seconds(stored["token_ttl"]))
         self._engine.oidc.roles.put(view, name, role)
         self._engine.use(view, role.key, "roles", name)
 
-    async def _take_client(self, txn: Transaction, name: str, given: Mapping[str, Any]) -> None:
+    async def _take_client(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
         client = Client(
-            client_id=given["client_id"],
-            client_secret=given.get("client_secret") or "",
-            key=given["key"],
-            redirect_uris=tuple(given.get("redirect_uris") or ()),
-            assignments=tuple(given.get("assignments") or ()),
-            client_type=PUBLIC if given.get("type") else CONFIDENTIAL,
-            id_token_ttl=seconds(given["id_token_ttl"]),
-            access_token_ttl=seconds(given["access_token_ttl"]),
-            authorization_code=bool(given.get("authorization_code", True)),
-            client_credentials=bool(given.get("client_credentials")),
+            client_id=stored["client_id"],
+            client_secret=stored.get("client_secret") or "",
+            key=stored["key"],
+            redirect_uris=tuple(stored.get("redirect_uris") or ()),
+            assignments=tuple(stored.get("assignments") or ()),
+            client_type=PUBLIC if stored.get("type") else CONFIDENTIAL,
+            id_token_ttl=seconds(stored["id_token_ttl"]),
+            access_token_ttl=seconds(stored["access_token_ttl"]),
+            authorization_code=bool(stored.get("authorization_code", True)),
+            client_credentials=bool(stored.get("client_credentials")),
         )
         self._engine.add_client(PrefixView(txn, self._prefix), name, client)
 
     def _same(self, folder: Folder[Any], record: type[Settings]) -> Callable[[Transaction, str, Any], Awaitable[None]]:
-        """For records whose fields were always called as they are here."""
+        """Return a migration function for a record type whose fields have the same names on the old server."""
 
-        async def take(txn: Transaction, name: str, given: Mapping[str, Any]) -> None:
-            values = {each: given[each] for each in record.specs() if given.get(each)}
+        async def migrate(txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+            values = {field_name: stored[field_name] for field_name in record.specs() if stored.get(field_name)}
             folder.put(PrefixView(txn, self._prefix), name, record(**tuples(values)))
 
-        return take
+        return migrate

@@ -1,4 +1,4 @@
-"""The keys that open the data of an old server: the shares that people have."""
+"""Decrypts the data of an old server with its unseal key shares or its auto-unseal seal."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from ..seal.init import ExistingKey
 from ..seal.shares import ShareConfig, decode_share
 
 AskShares = Callable[[str, ShareConfig, str], Sequence[bytes]]
-"""Returns the shares for a namespace, given its path (empty for the server itself), and how many there are. The text is
-what was wrong with the shares that it returned before, if it is asked again. Nothing means that nobody has them, or no
-others."""
+"""Returns the key shares for a namespace, given its path (empty for the root), its share configuration, and the error
+that the previous shares caused (empty on the first call). An empty result means that no shares, or no other shares, are
+available.
+"""
 
 _SHAMIR = ("", "shamir")
 _LISTS = ("unseal_keys_b64", "keys_base64", "unseal_keys_hex", "keys", "key_shares")
@@ -27,21 +28,23 @@ _LINE = re.compile(r"(?:(?:unseal )?key(?: share)? \d+: *)?([\w+/=-]+)", re.IGNO
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """The decrypted data, and the key that people have in shares; None if they have none."""
+    """The old server's decrypted barrier, and the key that operators hold shares of (None if there are no shares)."""
 
     barrier: OldBarrier
     existing: ExistingKey | None
-    shares: str = "unseal keys"  # what the old server calls these
+    shares: str = "unseal keys"  # the old server's name for the shares
 
 
-def open_server(copy: Copy, ask: AskShares, seals: Sequence[OpensOldData] = ()) -> Opened:
-    """Decrypt the data of a server. ``seals`` are those that have unsealed it, if it did that by itself. Raises
-    WrongKeys and StoreError."""
+def open_server(copy: Copy, get_shares: AskShares, seals: Sequence[OpensOldData] = ()) -> Opened:
+    """Decrypt the data of an old server, with unseal key shares or, if it used auto-unseal, with ``seals``.
+
+    Raises WrongKeys if the keys are missing or wrong, and StoreError if the data cannot be read.
+    """
     config = json.loads(copy.get("core/seal-config") or b"{}")
     if config.get("type", "") in _SHAMIR:
-        numbers = _numbers(config)
-        if (opened := _by_shares(copy, ask, "", "", numbers)) is None:
-            raise WrongKeys(f"{numbers.threshold} unseal keys are required, and none were given")
+        share_config = _numbers(config)
+        if (opened := _by_shares(copy, get_shares, "", "", share_config)) is None:
+            raise WrongKeys(f"{share_config.threshold} unseal keys are required, and none were given")
         return opened
     if not seals:
         raise WrongKeys(
@@ -52,78 +55,89 @@ def open_server(copy: Copy, ask: AskShares, seals: Sequence[OpensOldData] = ()) 
 
 
 async def _by_seals(copy: Copy, seals: Sequence[OpensOldData]) -> Opened:
+    """Decrypt the root key, and the recovery key if there is one, with the old server's auto-unseal seals."""
     wrapped = copy.get("core/hsm/barrier-unseal-keys")
     if wrapped is None:
         raise WrongKeys("there is no root key: is this the data of an initialized server?")
     (root,) = json.loads(await unsealed(wrapped, seals))
     barrier = OldBarrier(copy, b64decode(root))
     recovery = copy.get("core/recovery-key")
-    numbers = json.loads(copy.get("core/recovery-config") or b"{}")
-    if recovery is None or not numbers.get("secret_shares"):
+    recovery_config = json.loads(copy.get("core/recovery-config") or b"{}")
+    if recovery is None or not recovery_config.get("secret_shares"):
         return Opened(barrier, None)
-    return Opened(barrier, ExistingKey(await unsealed(recovery, seals), _numbers(numbers)), "recovery keys")
+    return Opened(barrier, ExistingKey(await unsealed(recovery, seals), _numbers(recovery_config)), "recovery keys")
 
 
-def open_namespace(copy: Copy, above: OldBarrier, ask: AskShares, path: str, prefix: str) -> OldBarrier | None:
-    """Decrypt the data of a namespace that has a seal of its own. ``prefix`` is that of its keys. Returns None if
-    nobody has its unseal keys. Raises WrongKeys."""
-    config = above.json(f"{prefix}core/seal-config") or {}
+def open_namespace(
+    copy: Copy, parent_barrier: OldBarrier, get_shares: AskShares, path: str, prefix: str
+) -> OldBarrier | None:
+    """Decrypt the data of a namespace that has its own seal. ``prefix`` is the namespace's storage prefix.
+
+    Return None if no unseal keys are available for it. Raises WrongKeys if they are wrong.
+    """
+    config = parent_barrier.json(f"{prefix}core/seal-config") or {}
     if config.get("type", "") not in _SHAMIR:
         return None
     try:
-        opened = _by_shares(copy, ask, path, prefix, _numbers(config))
+        opened = _by_shares(copy, get_shares, path, prefix, _numbers(config))
     except WrongKeys as error:
         raise WrongKeys(f"namespace {path}: {error}") from None
     return opened.barrier if opened else None
 
 
 def _numbers(config: Mapping[str, Any]) -> ShareConfig:
+    """Return the number of shares and the threshold from a stored seal configuration."""
     return ShareConfig(int(config.get("secret_shares") or 1), int(config.get("secret_threshold") or 1))
 
 
-def _by_shares(copy: Copy, ask: AskShares, path: str, prefix: str, numbers: ShareConfig) -> Opened | None:
-    """Decrypt the data with shares of its key. As long as they are wrong, ask for others. Returns None if nobody has
-    any. Raises WrongKeys."""
-    shares = ask(path, numbers, "")
+def _by_shares(copy: Copy, get_shares: AskShares, path: str, prefix: str, share_config: ShareConfig) -> Opened | None:
+    """Decrypt the data with key shares from ``get_shares``, requesting others for as long as they are wrong.
+
+    Return None if no shares are available. Raises WrongKeys if they are wrong and there are no others.
+    """
+    shares = get_shares(path, share_config, "")
     while shares:
         try:
-            return _opened(copy, shares, prefix, numbers)
+            return _opened(copy, shares, prefix, share_config)
         except WrongKeys as error:
-            others = ask(path, numbers, str(error))
+            others = get_shares(path, share_config, str(error))
             if not others or [*others] == [*shares]:
                 raise
             shares = others
     return None
 
 
-def _opened(copy: Copy, given: Sequence[bytes], prefix: str, numbers: ShareConfig) -> Opened:
-    shares = list(dict.fromkeys(given))[: numbers.threshold]
-    if len(shares) < numbers.threshold:
-        raise WrongKeys(f"{numbers.threshold} different unseal keys are required, and {len(shares)} were given")
+def _opened(copy: Copy, provided: Sequence[bytes], prefix: str, share_config: ShareConfig) -> Opened:
+    """Combine the shares and decrypt the barrier. Raises WrongKeys if there are too few or they are wrong."""
+    shares = list(dict.fromkeys(provided))[: share_config.threshold]
+    if len(shares) < share_config.threshold:
+        raise WrongKeys(f"{share_config.threshold} different unseal keys are required, and {len(shares)} were given")
     try:
         key = unseal_key(shares)
         barrier = OldBarrier(copy, root_key(copy, key, prefix), prefix)
     except (ValueError, InvalidRequest):  # for example shares of different lengths
         raise WrongKeys("the unseal keys do not belong together") from None
-    return Opened(barrier, ExistingKey(key, numbers))
+    return Opened(barrier, ExistingKey(key, share_config))
 
 
 def parse_shares(text: str) -> list[bytes]:
-    """Read unseal keys as people save them: one in each line, or the answer of ``operator init`` as text or JSON.
+    """Parse saved unseal keys: one per line, or the output of ``operator init`` as text or JSON.
 
-    Raises InvalidRequest."""
+    Raises InvalidRequest if a key is malformed.
+    """
     try:
-        found = json.loads(text)
+        parsed = json.loads(text)
     except ValueError:
-        found = None
-    if isinstance(found, dict):
-        found = next((found[name] for name in _LISTS if found.get(name)), None)
-    if not isinstance(found, list):
-        found = [match[1] for line in text.splitlines() if (match := _LINE.fullmatch(line.strip()))]
-    return [_share(str(each)) for each in found]
+        parsed = None
+    if isinstance(parsed, dict):
+        parsed = next((parsed[name] for name in _LISTS if parsed.get(name)), None)
+    if not isinstance(parsed, list):
+        parsed = [match[1] for line in text.splitlines() if (match := _LINE.fullmatch(line.strip()))]
+    return [_share(str(encoded)) for encoded in parsed]
 
 
 def _share(text: str) -> bytes:
+    """Decode one unseal key share. Raises InvalidRequest if it is truncated or PGP-encrypted."""
     try:
         share = decode_share(text)
     except InvalidRequest:

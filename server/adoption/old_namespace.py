@@ -1,4 +1,4 @@
-"""A namespace of the old server, on its way to the same namespace here."""
+"""A namespace of the old server, paired with the new namespace that it is migrated to."""
 
 from __future__ import annotations
 
@@ -24,8 +24,11 @@ _GROUP = 500
 
 @dataclass(frozen=True, slots=True)
 class OldNamespace:
-    """``prefix`` is that of its keys in the old store, and ``tenant`` the namespace here. Methods take keys and paths
-    within the namespace."""
+    """An old namespace and its migration target.
+
+    ``prefix`` is its storage prefix in the old store, and ``tenant`` is the new namespace. Methods take keys and paths
+    relative to the namespace.
+    """
 
     server: OldServer
     prefix: str
@@ -33,26 +36,27 @@ class OldNamespace:
     report: Report
 
     def mounts(self) -> Iterator[OldData]:
+        """Yield the secrets engines and auth methods of the old namespace, including local ones."""
         for table, folder in (("mounts", "logical"), ("auth", "auth")):
-            for place in (f"core/{table}", f"core/local-{table}"):
-                for entry in self._entries(place):
+            for table_key in (f"core/{table}", f"core/local-{table}"):
+                for entry in self._entries(table_key):
                     prefix = f"{self.prefix}{folder}/{entry['uuid']}/"
                     yield OldData(table, entry, self.server.is_vault, self.server, prefix)
 
-    def _entries(self, place: str) -> Iterator[Mapping[str, Any]]:
-        """A table is one entry with all mounts, or a folder with an entry for each."""
-        if (whole := self.json(place)) is not None:
-            yield from whole.get("entries") or ()
-        for name in self.keys(f"{place}/"):
-            if (entry := self.json(f"{place}/{name}")) is not None:
+    def _entries(self, table_key: str) -> Iterator[Mapping[str, Any]]:
+        """Yield the entries of a mount table, which is stored as one value or as a folder with a value per mount."""
+        if (table := self.json(table_key)) is not None:
+            yield from table.get("entries") or ()
+        for name in self.keys(f"{table_key}/"):
+            if (entry := self.json(f"{table_key}/{name}")) is not None:
                 yield entry
 
     def keys(self, folder: str) -> Iterator[str]:
-        """All keys below a folder, at any depth, without the folder."""
+        """Yield all keys below a folder, at any depth, relative to the folder."""
         return (key.removeprefix(self.prefix + folder) for key in self.server.copy.keys(self.prefix + folder))
 
     def json(self, key: str) -> Any:
-        """The value of an entry that is JSON; None if there is none."""
+        """Return an entry decoded as JSON, or None if it does not exist."""
         return self.server.barrier.json(self.prefix + key)
 
     def message(self, message_class: type[M], key: str) -> M:
@@ -65,7 +69,9 @@ class OldNamespace:
 
     @asynccontextmanager
     async def changing(self) -> AsyncIterator[Transaction]:
-        """A transaction that is committed at the end. There are no conflicts, as nothing else changes the store."""
+        """Open a transaction that is committed on exit. It cannot conflict, because nothing else writes to the
+        store.
+        """
         store = self.tenant.store
         txn = store.begin()
         try:
@@ -75,32 +81,36 @@ class OldNamespace:
             store.end(txn)
 
     async def take_each(
-        self, folder: str, path: str, take: Callable[[Transaction, str, Any], Awaitable[None]], *,
+        self, folder: str, path: str, migrate: Callable[[Transaction, str, Any], Awaitable[None]], *,
         read: Callable[[str], Any] | None = None,
     ) -> None:  # fmt: skip
-        """Take over the entries of an old folder, which are at ``path`` in the API.
+        """Migrate each entry of an old storage folder, whose API path is ``path``.
 
-        ``take`` gets the name of an entry and its value, which is JSON unless ``read`` returns something else. Each
-        entry has its own transaction. One that cannot be taken over is reported."""
+        ``migrate`` is called with a new transaction, the entry's name and its value. The value is decoded as JSON
+        unless ``read`` is given. An entry that cannot be migrated is reported and skipped.
+        """
         for name in self.keys(folder):
             with reported(self, f"{path}/{name}"):
-                given = (read or self.json)(folder + name)
+                value = (read or self.json)(folder + name)
                 async with self.changing() as txn:
-                    await take(txn, name, given)
+                    await migrate(txn, name, value)
                 self.took(path, 1)
 
     def took(self, path: str, entries: int) -> None:
+        """Record that ``entries`` entries were migrated for an API path."""
         self.report.take(self.tenant.namespace.path + path, entries)
 
-    def leave(self, path: str, why: str) -> None:
-        self.report.leave(self.tenant.namespace.path + path, why)
+    def leave(self, path: str, reason: str) -> None:
+        """Report that the object at an API path was not migrated, or only partly."""
+        self.report.leave(self.tenant.namespace.path + path, reason)
 
     def end(self, path: str) -> None:
+        """Record that the object at an API path had already expired, so it does not count as missing."""
         self.report.end(self.tenant.namespace.path + path)
 
 
 def groups(objects: Iterable[T]) -> Iterator[list[T]]:
-    """Divide many objects into groups, each of which is written in one transaction."""
-    rest = iter(objects)
-    while group := list(islice(rest, _GROUP)):
-        yield group
+    """Split objects into batches that are small enough to write in one transaction."""
+    iterator = iter(objects)
+    while batch := list(islice(iterator, _GROUP)):
+        yield batch

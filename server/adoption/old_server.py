@@ -1,4 +1,4 @@
-"""What a Vault or OpenBao server has stored: its namespaces, its mounts, and their data."""
+"""Read access to the stored data of a Vault or OpenBao server and of its mounts."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from ..mounts.old_entry import OldEntry
 
 _CONFIG = "config/"
 _SPARE = {
-    "accessor", "accessor_local", "role_id", "salt",  # indexes, which are made again
-    "crl", "delta-wal", "unified-crls", "unified-delta-wal",  # lists of revocations, which are made again
+    "accessor", "accessor_local", "role_id", "salt",  # indexes, which are rebuilt
+    "crl", "delta-wal", "unified-crls", "unified-delta-wal",  # CRLs, which are rebuilt
     "config/auto-tidy-last-run", "config/ca_bundle", "config/ca_bundle.bak", "config/legacyMigrationBundleLog",
     "config/migrationLog", "config/version",
 }  # fmt: skip
-"""Areas that mean nothing here."""
+"""Storage areas that Caveau does not need, and therefore does not report as unread."""
 
 
 @dataclass(slots=True)
 class OldData(OldEntry):
-    """An old mount, as its engine gets it: see ``framework/adoption.py``."""
+    """The data of an old mount, as it is passed to ``Engine.adopt``. See ``framework/adoption.py``."""
 
     server: OldServer
-    prefix: str  # of its keys
-    _read: set[str] = field(default_factory=set)  # the areas that the engine has looked at
+    prefix: str  # the mount's storage prefix
+    _read: set[str] = field(default_factory=set)  # the storage areas that the engine has read
 
     def get(self, key: str) -> bytes | None:
         self._read.add(_area(key))
@@ -45,7 +45,7 @@ class OldData(OldEntry):
         return (key.removeprefix(self.prefix) for key in self.server.copy.keys(self.prefix + folder))
 
     def unread(self) -> list[str]:
-        """The areas of the mount's data that its engine does not know."""
+        """Return the storage areas of the mount that its engine never read, and so does not recognize."""
         if "" in self._read:
             return []
         names = self.server.barrier.names(self.prefix)
@@ -56,26 +56,31 @@ class OldData(OldEntry):
 
 
 def _area(key: str) -> str:
-    """The first part of a key. Settings have one more."""
+    """Return the storage area of a key: its first segment, or its first two segments below ``config/``."""
     first, _, rest = key.partition("/")
     return f"{_CONFIG}{rest.partition('/')[0]}" if f"{first}/" == _CONFIG and "/" in key else first
 
 
 class OldServer:
-    """The decrypted data of a server, or of a namespace that has its own seal. Then ``above`` has the data of the
-    namespaces above it."""
+    """The decrypted data of a server, or of a namespace that has its own seal.
+
+    For such a namespace, ``parent`` holds the data of its ancestor namespaces.
+    """
 
     def __init__(self, copy: Copy, barrier: OldBarrier, above: OldServer | None = None) -> None:
         self.copy = copy
         self.barrier = barrier
         self.above = above
         self.is_vault = not any(self._is_openbao(version) for version in barrier.names("core/versions/"))
-        """Whether Vault has written the data, and not OpenBao. One that was upgraded from Vault counts as OpenBao."""
+        """Whether Vault wrote the data, rather than OpenBao. A server upgraded from Vault counts as OpenBao."""
 
     def _is_openbao(self, version: str) -> bool:
-        """Whether OpenBao has written the data when it had this version. Both have a version 2.0: OpenBao's is from
-        2024, and Vault's from 2026. Packages without a date of their own have one from the year before they ran."""
+        """Return whether an entry of the version history was written by OpenBao rather than Vault.
+
+        Both have a version 2.0, so the build date decides: OpenBao's is from 2024 and Vault's from 2026. Packages
+        without their own build date record a date from the year before they ran.
+        """
         if not version.startswith("2.0."):
             return version.startswith("2.")
-        built = (self.barrier.json(f"core/versions/{version}") or {}).get("BuildDate") or ""
-        return str(built) < "2025"
+        build_date = (self.barrier.json(f"core/versions/{version}") or {}).get("BuildDate") or ""
+        return str(build_date) < "2025"

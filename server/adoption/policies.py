@@ -1,4 +1,4 @@
-"""Takes over the ACL policies and the password policies of a namespace."""
+"""Migrates the ACL policies and password policies of a namespace."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ from ..policy.policies import RESERVED, StoredPolicy
 from .old_namespace import OldNamespace
 
 _FREE_TEXT = re.compile(r"\{\{\s*identity\.(?!entity\.id\s*\}\}|groups\.ids\s*\}\})")
-"""Templates whose values people can choose."""
+"""Matches identity templates whose values users can choose."""
 
 
 async def take_policies(old: OldNamespace) -> None:
+    """Migrate the ACL and password policies, and report features that behave differently or are unsupported."""
     tenant = old.tenant
     for name in old.keys("sys/policy/"):
         path = f"sys/policies/acl/{name}"
@@ -50,26 +51,26 @@ async def take_policies(old: OldNamespace) -> None:
         for name in old.keys(f"sys/policy-{kind}/"):
             old.leave(f"sys/policies/{kind}/{name}", "there are no Sentinel policies here")
 
-    async def take_password_policy(txn: Transaction, name: str, given: Mapping[str, Any]) -> None:
-        tenant.passwords.put(txn, name, given["policy"], given.get("entropy_source") or "")
+    async def migrate_password_policy(txn: Transaction, name: str, old_policy: Mapping[str, Any]) -> None:
+        tenant.passwords.put(txn, name, old_policy["policy"], old_policy.get("entropy_source") or "")
 
-    await old.take_each("sys/password_policy/", "sys/policies/password", take_password_policy)
+    await old.take_each("sys/password_policy/", "sys/policies/password", migrate_password_policy)
 
 
-def _policy(name: str, given: Mapping[str, Any]) -> StoredPolicy:
-    """Raises InvalidRequest."""
-    expiration = moment(given.get("Expiration"))
+def _policy(name: str, old_policy: Mapping[str, Any]) -> StoredPolicy:
+    """Convert a stored ACL policy. Raises InvalidRequest if it cannot be parsed."""
+    expiration = moment(old_policy.get("Expiration"))
     policy = parse_policy(
         name,
-        given["Raw"],
-        template_slashes=bool(given.get("AllowSlashesInIdentityTemplates", True)),
-        template_wildcards=bool(given.get("AllowWildcardsInIdentityTemplates")),
+        old_policy["Raw"],
+        template_slashes=bool(old_policy.get("AllowSlashesInIdentityTemplates", True)),
+        template_wildcards=bool(old_policy.get("AllowWildcardsInIdentityTemplates")),
         expiration=expiration or None,
     )
     return StoredPolicy(
-        given["Raw"],
+        old_policy["Raw"],
         policy,
-        version=int(given.get("DataVersion") or 1),
-        modified=moment(given.get("Modified")),
-        cas_required=bool(given.get("CASRequired")),
+        version=int(old_policy.get("DataVersion") or 1),
+        modified=moment(old_policy.get("Modified")),
+        cas_required=bool(old_policy.get("CASRequired")),
     )

@@ -1,4 +1,4 @@
-"""What an operator learns of a takeover."""
+"""The migration report that is shown to the operator."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from ...framework.errors import StoreError
 from ...framework.records import dataclass
 
 Told = Callable[[str, int], None]
-"""Called with the name of the current step, and the number of entries that it has processed so far."""
+"""Called with the name of the current step and the number of entries that it has processed so far."""
 
-_NAMED = 10  # missing objects that an error names
+_NAMED = 10  # missing objects listed in an error message
 
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """Something that is not taken over, or not entirely. ``path`` is its path in the API."""
+    """A warning about an object that was not migrated, or only partly. ``path`` is its API path."""
 
     path: str
     why: str
@@ -32,35 +32,37 @@ class Count:
 
 
 class Report:
+    """Collects the results of a migration. ``progress`` is called as entries are processed."""
+
     def __init__(self, told: Told = lambda *_: None) -> None:
         self.told = told
         self.counts: dict[str, Count] = {}
-        """By kind, such as ``tokens``."""
+        """Object counts by kind, such as ``tokens``."""
         self._left: set[str] = set()
         self._ended: set[str] = set()
         self._missing: list[str] = []
         self.left: list[Left] = []
         self.taken: dict[str, int] = {}
-        """The number of entries that were written, by what they belong to: the path of a mount, or a word such as
-        ``policies``."""
+        """The number of entries written, by mount path or by a category such as ``policies``."""
         self.kept: dict[str, str] = {}
-        """Paths of mounts whose data is kept as it is, because this version cannot use it, each with the reason."""
+        """The mounts whose raw data is preserved because this version cannot use it: the reason, by path."""
 
         self.last_write = 0.0
         """When the old data was last written, in seconds since the epoch; 0 if it is unknown."""
         self.opened_by = ""
-        """A sentence that says which keys open the new server."""
+        """A sentence that explains how the new server is unsealed."""
 
-    def leave(self, what: str, why: str) -> None:
-        self.left.append(Left(what, why))
-        self._left.add(what)
+    def leave(self, path: str, reason: str) -> None:
+        """Report that the object at ``path`` was not migrated, or only partly."""
+        self.left.append(Left(path, reason))
+        self._left.add(path)
 
-    def end(self, what: str) -> None:
-        """Note that something had ended already, such as an expired token, so that nobody will miss it."""
-        self._ended.add(what)
+    def end(self, path: str) -> None:
+        """Record that an object, such as a token, had already expired, so it does not count as missing."""
+        self._ended.add(path)
 
     def count(self, kind: str, path: str, *, present: bool) -> None:
-        """Count an object of the old server, unless it had ended. ``present``: whether the new one has it, too."""
+        """Count an object of the old server, unless it had expired. ``present`` is whether the new store has it."""
         if path in self._ended and not present:
             return
         count = self.counts.setdefault(kind, Count())
@@ -69,18 +71,18 @@ class Report:
         if not present and path not in self.kept and path not in self._left:
             self._missing.append(path)
 
-    def count_all(self, kind: str, place: str, read: int, written: int) -> None:
-        """Count all objects of a kind in a mount, if there are any."""
+    def count_all(self, kind: str, mount_path: str, read: int, written: int) -> None:
+        """Count all objects of a kind in a mount. Unwritten objects count as missing unless warnings explain them."""
         if not read:
             return
         count = self.counts.setdefault(kind, Count())
         count.read += read
         count.written += written
-        if read - written > sum(each.startswith(place) for each in self._left):
-            self._missing.append(f"{read - written:,} of {read:,} {kind} in {place}")
+        if read - written > sum(path.startswith(mount_path) for path in self._left):
+            self._missing.append(f"{read - written:,} of {read:,} {kind} in {mount_path}")
 
     def check(self) -> None:
-        """Raises StoreError if something is missing in the new store, and no part of the takeover has said why."""
+        """Raise StoreError if an object is missing from the new store and no warning explains why."""
         if self._missing:
             more = f" and {len(self._missing) - _NAMED:,} more" if len(self._missing) > _NAMED else ""
             raise StoreError(
@@ -88,16 +90,18 @@ class Report:
                 "is an error in Caveau. The old data is unchanged"
             )
 
-    def take(self, what: str, entries: int) -> None:
+    def take(self, path: str, entries: int) -> None:
+        """Add ``entries`` to the number of entries that were migrated for ``path``."""
         if entries:
-            self.taken[what] = self.taken.get(what, 0) + entries
+            self.taken[path] = self.taken.get(path, 0) + entries
 
     def wire(self) -> dict[str, Any]:
+        """Return the report as a JSON-serializable dictionary."""
         return {
             "last_write": rfc3339(self.last_write) if self.last_write else None,
             "opened_by": self.opened_by,
-            "counts": {kind: {"read": each.read, "written": each.written} for kind, each in self.counts.items()},
+            "counts": {kind: {"read": count.read, "written": count.written} for kind, count in self.counts.items()},
             "taken_over": self.taken,
-            "in_part": [{"path": each.path, "reason": each.why} for each in self.left],
+            "in_part": [{"path": warning.path, "reason": warning.why} for warning in self.left],
             "kept_for_later": self.kept,
         }

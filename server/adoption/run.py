@@ -1,7 +1,7 @@
-"""The whole of ``operator adopt``, from the files of the old server to a store with which a new one can start.
+"""Runs ``operator adopt``: turns the storage of an old server into a store that a new server can start with.
 
-The new store is first built in a temporary folder, and then copied to its place, like a store in ``operator migrate``.
-So the configured store is empty or complete, or has a note with which no server starts.
+The new store is built in a temporary directory and then copied to its destination, as in ``operator migrate``. So the
+configured store is always empty, complete, or has a marker that prevents a server from starting.
 """
 
 from __future__ import annotations
@@ -28,40 +28,42 @@ from .report import Report, Told
 from .settings import take_rotation
 from .takeover import take_over
 
-_LARGE = "/var/tmp"  # noqa: S108  # only for a new directory with a random name, which nobody else may read
+_LARGE = "/var/tmp"  # noqa: S108  # only the parent of a new private directory with a random name
 _EARLY, _LATE = "core/cluster/local/info", "sys/token/salt"
-"""Every server that was unsealed has both entries. ``operator migrate`` copies everything in the order of the names."""
-_ADDRESS = "127.0.0.1:8201"  # until a node of a cluster starts, and gives its own
+"""Every server that has been unsealed has both entries. ``operator migrate`` copies in key order, so a store with only
+the first one is an interrupted copy.
+"""
+_ADDRESS = "127.0.0.1:8201"  # a placeholder until the Raft node starts and stores its real address
 
 
 def adopt(
-    store: OldStore, config: ServerConfig, ask: AskShares, seals: Sequence[OpensOldData] = (), *, told: Told,
+    store: OldStore, config: ServerConfig, get_shares: AskShares, seals: Sequence[OpensOldData] = (), *, told: Told,
     dry_run: bool = False,
 ) -> Report:  # fmt: skip
-    """Take over the data in the ``store`` of an old server into that of ``config``, which must be empty. ``seals`` are
-    those that have unsealed the old server, if it did that by itself.
+    """Migrate the data in an old server's ``store`` to the store of ``config``, which must be empty.
 
-    Raises Unreadable, WrongKeys and CaveauError. Then the store is still empty, as it is after a ``dry_run``.
+    ``seals`` are the old server's auto-unseal seals, if it had any. Raises Unreadable, WrongKeys or CaveauError. After
+    an error, or a ``dry_run``, the destination is still empty.
     """
     destination = config.storage
     if destination is None or destination.type == "inmem":
         raise InvalidRequest('the configuration needs a storage block that keeps data, such as storage "raft"')
-    place = Path(destination.options.get("path") or "/dev/null")
-    present = set(place.rglob("*"))
+    destination_dir = Path(destination.options.get("path") or "/dev/null")
+    existing_files = set(destination_dir.rglob("*"))
     if not dry_run:
         asyncio.run(migration.prepare(destination, _ADDRESS))
-    with TemporaryDirectory(dir=_temporary(), prefix="caveau-") as folder:
-        built = StorageConfig(type="sqlite", options={"path": folder})
-        with open_copy((), Path(folder)) as copy:
-            store.fill(copy, lambda number: told("reading the old data", number))
-            opened = open_server(copy, ask, seals)
+    with TemporaryDirectory(dir=_temporary(), prefix="caveau-") as temp_dir:
+        staging = StorageConfig(type="sqlite", options={"path": temp_dir})
+        with open_copy((), Path(temp_dir)) as copy:
+            store.fill(copy, lambda count: told("reading the old data", count))
+            opened = open_server(copy, get_shares, seals)
             if copy.get(_EARLY) is not None and copy.get(_LATE) is None:
                 raise Unreadable(
                     'the old data has no tokens, so it is not complete: "operator migrate" was interrupted while it '
                     "wrote this copy. Use the storage from which it copied"
                 )
             old = OldServer(copy, opened.barrier)
-            report = asyncio.run(_build(old, opened.existing, replace(config, storage=built), ask, told))
+            report = asyncio.run(_build(old, opened.existing, replace(config, storage=staging), get_shares, told))
             report.last_write = store.last_write()
             if (nodes := store.nodes()) > 1:
                 report.leave(
@@ -71,41 +73,47 @@ def adopt(
                 )
             report.opened_by = _opened_by(opened, config)
         if not dry_run:
-            _copy(migration.Plan(built, destination, _ADDRESS, adoption=True), told)
-            _give_to_owner(place, present)
+            _copy(migration.Plan(staging, destination, _ADDRESS, adoption=True), told)
+            _give_to_owner(destination_dir, existing_files)
     return report
 
 
 def _opened_by(opened: Opened, config: ServerConfig) -> str:
-    kinds = [seal.type for seal in config.seals if seal.opens and not seal.disabled]
-    if not kinds:
+    """Return a sentence that tells the operator how the new server is unsealed."""
+    seal_types = [seal.type for seal in config.seals if seal.opens and not seal.disabled]
+    if not seal_types:
         return f"The {opened.shares} of the old server open the new one."
-    itself = f"The new server opens by itself, with seal {' or '.join(kinds)}."
+    auto_unseal = f"The new server opens by itself, with seal {' or '.join(seal_types)}."
     if opened.existing is None:
-        return f"{itself} There are no recovery keys."
-    return f"{itself} The {opened.shares} of the old one are its recovery keys."
+        return f"{auto_unseal} There are no recovery keys."
+    return f"{auto_unseal} The {opened.shares} of the old one are its recovery keys."
 
 
-def _give_to_owner(folder: Path, present: Collection[Path]) -> None:
-    """Let the owner of the store's directory own the new files in it. Only root can read the data of many old servers,
-    but the new server runs as another user."""
-    if os.geteuid() == 0 and folder.is_dir():
-        owner = folder.stat()
-        for each in folder.rglob("*"):
-            if each not in present:
-                os.chown(each, owner.st_uid, owner.st_gid, follow_symlinks=False)
+def _give_to_owner(directory: Path, existing_files: Collection[Path]) -> None:
+    """When running as root, change the owner of the new files to the owner of the store's directory.
+
+    Often only root can read the old server's data, but the new server runs as another user.
+    """
+    if os.geteuid() == 0 and directory.is_dir():
+        owner = directory.stat()
+        for path in directory.rglob("*"):
+            if path not in existing_files:
+                os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
 def _temporary() -> str | None:
-    """The place for temporary copies, which can be large. ``/tmp`` is often in memory."""
-    chosen = any(os.environ.get(name) for name in ("TMPDIR", "TEMP", "TMP"))
-    return _LARGE if not chosen and os.access(_LARGE, os.W_OK) else None
+    """Return the directory for temporary copies, or None for the default.
+
+    The copies can be large, so ``/tmp``, which is often in memory, is avoided unless the user chose it.
+    """
+    is_configured = any(os.environ.get(name) for name in ("TMPDIR", "TEMP", "TMP"))
+    return _LARGE if not is_configured and os.access(_LARGE, os.W_OK) else None
 
 
 async def _build(
-    old: OldServer, existing: ExistingKey | None, config: ServerConfig, ask: AskShares, told: Told
+    old: OldServer, existing: ExistingKey | None, config: ServerConfig, get_shares: AskShares, progress: Told
 ) -> Report:
-    """Create a new store with the data of the old server. It is sealed as ``config`` says."""
+    """Create a new store with the data of the old server, using the seal that ``config`` specifies."""
     physical, seal = await asyncio.to_thread(make_store, config.storage), make_seal(config)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(seal.close)
@@ -120,16 +128,17 @@ async def _build(
         stack.push_async_callback(core.stop)
         await initialize(core.seal, existing=existing, with_token=False, stay_open=True)
         assert core.namespaces is not None
-        await tasks.end(core.namespaces.reaper.task)  # nothing expires before the new server has started
-        report = await take_over(old, core.unsealed(), told, ask)
+        await tasks.end(core.namespaces.reaper.task)  # nothing may expire before the new server starts
+        report = await take_over(old, core.unsealed(), progress, get_shares)
         await take_rotation(old, core.seal, report)
         return report
 
 
-def _copy(plan: migration.Plan, told: Told) -> None:
+def _copy(plan: migration.Plan, progress: Told) -> None:
+    """Copy the staged store to its destination. On failure, try to empty the destination again."""
     try:
-        asyncio.run(migration.run(plan, told=lambda number, _: told("writing the new store", number)))
+        asyncio.run(migration.run(plan, told=lambda count, _: progress("writing the new store", count)))
     except BaseException:
-        with suppress(CaveauError):  # for example if the disk is full: then the note remains
+        with suppress(CaveauError):  # for example, a full disk; the marker then remains
             asyncio.run(migration.reset(plan))
         raise

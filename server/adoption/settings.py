@@ -1,4 +1,4 @@
-"""Takes over settings: of the whole server, its quotas and plugins, and of external keys and lockouts."""
+"""Migrates server-wide settings, quotas, the plugin catalog, external keys and user lockouts."""
 
 from __future__ import annotations
 
@@ -33,14 +33,15 @@ _PLUGINS = "core/plugin-catalog/"
 
 
 async def take_settings(root: OldNamespace) -> None:
+    """Migrate the cluster name and ID, and the CORS, UI header and autopilot settings."""
     entries: dict[str, bytes] = {}
     if (cluster := root.json("core/cluster/local/info")) and cluster.get("id"):
         name = root.tenant.current.config.cluster_name or cluster["name"]
         entries[CLUSTER_KEY] = orjson.dumps({"cluster_name": name, "cluster_id": cluster["id"]})
     if (cors := root.json("sys/config/cors")) and cors.get("enabled"):
-        own = tuple(name for name in cors.get("allowed_headers") or () if name not in HEADERS)
+        custom_headers = tuple(name for name in cors.get("allowed_headers") or () if name not in HEADERS)
         origins, credentials = tuple(cors.get("allowed_origins") or ()), bool(cors.get("allow_credentials"))
-        entries[CORS_KEY] = Cors(True, origins, own, credentials).dump()
+        entries[CORS_KEY] = Cors(True, origins, custom_headers, credentials).dump()
         root.took("sys/config/cors", 1)
     if headers := (root.json("sys/uiconfig") or {}).get("headers"):
         entries[UI_HEADERS_KEY] = orjson.dumps(headers)
@@ -52,7 +53,7 @@ async def take_settings(root: OldNamespace) -> None:
 
 
 async def take_rotation(old: OldServer, seal: SealCore, report: Report) -> None:
-    """Take over when the encryption key of the store is replaced."""
+    """Migrate the automatic rotation settings of the barrier encryption key."""
     rotation = old.barrier.rotation
     with reported(report, "sys/rotate/config"):
         await configure_rotation(
@@ -63,11 +64,11 @@ async def take_rotation(old: OldServer, seal: SealCore, report: Report) -> None:
         )
 
 
-def _autopilot(given: Mapping[str, Any]) -> AutopilotSettings:
-    """The settings of autopilot. Those that were never set are zero. Raises InvalidRequest."""
+def _autopilot(stored: Mapping[str, Any]) -> AutopilotSettings:
+    """Convert stored autopilot settings, in which zero means unset. Raises InvalidRequest if they are invalid."""
     values: dict[str, Any] = {}
     for name, default in asdict(AutopilotSettings()).items():
-        value = given.get(name) or 0
+        value = stored.get(name) or 0
         value = parse_duration(value) if isinstance(value, str) else value
         values[name] = type(default)(value) if value else default
     settings = AutopilotSettings(**values)
@@ -76,7 +77,7 @@ def _autopilot(given: Mapping[str, Any]) -> AutopilotSettings:
 
 
 async def take_quotas(root: OldNamespace) -> None:
-    """Take over the quotas, which can apply to namespaces and mounts that must be there before."""
+    """Migrate the quotas. The namespaces and mounts that they apply to must be migrated first."""
     if (config := root.json("sys/quotas/config")) is not None:
         stored = QuotaConfig(
             tuple(config.get("rate_limit_exempt_paths") or ()),
@@ -89,72 +90,74 @@ async def take_quotas(root: OldNamespace) -> None:
         await root.take_each(f"sys/quotas/{kind}/", f"sys/quotas/{kind}", partial(_take_quota, root))
 
 
-async def _take_quota(root: OldNamespace, txn: Transaction, name: str, given: Mapping[str, Any]) -> None:
+async def _take_quota(root: OldNamespace, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
     scope: dict[str, Any] = {
-        "name": given["name"],
-        "namespace": given.get("namespace_path") or "",
-        "mount": given.get("mount_path") or "",
-        "suffix": given.get("path_suffix") or "",
-        "role": given.get("role") or "",
-        "inheritable": bool(given.get("inheritable")),
+        "name": stored["name"],
+        "namespace": stored.get("namespace_path") or "",
+        "mount": stored.get("mount_path") or "",
+        "suffix": stored.get("path_suffix") or "",
+        "role": stored.get("role") or "",
+        "inheritable": bool(stored.get("inheritable")),
     }
-    if "max_leases" in given:
-        quota: Quota = LeaseCount(**scope, max_leases=int(given["max_leases"]))
+    if "max_leases" in stored:
+        quota: Quota = LeaseCount(**scope, max_leases=int(stored["max_leases"]))
     else:
-        group = given.get("group_by") or "ip"
+        group = stored.get("group_by") or "ip"
         if group not in GROUPS:
             root.leave(f"sys/quotas/rate-limit/{name}", f"it counts by address, since {group} is unknown here")
         quota = RateLimit(
             **scope,
-            rate=float(given["rate"]),
-            interval=max(1, seconds(given.get("interval"))),
-            block_interval=seconds(given.get("block_interval")),
+            rate=float(stored["rate"]),
+            interval=max(1, seconds(stored.get("interval"))),
+            block_interval=seconds(stored.get("block_interval")),
             group_by=group if group in GROUPS else "ip",
-            secondary_rate=float(given.get("secondary_rate") or 0),
+            secondary_rate=float(stored.get("secondary_rate") or 0),
         )
     txn.put(quota.key, quota.dump())
 
 
 async def take_plugins(root: OldNamespace) -> None:
-    """Take over which programs are registered as plugins. The programs themselves are in the folders of the nodes."""
+    """Migrate the plugin catalog and pinned versions. The binaries stay in each node's plugin directory."""
     for kind in catalog.KINDS:
         await root.take_each(f"{_PLUGINS}{kind}/", f"sys/plugins/catalog/{kind}", partial(_register, kind))
         await root.take_each(f"{_PLUGINS}pinned/{kind}/", f"sys/plugins/pins/{kind}", partial(_pin, kind))
 
 
-async def _register(kind: Kind, txn: Transaction, path: str, given: Mapping[str, Any]) -> None:
-    if given.get("oci_image"):
+async def _register(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
+    if stored.get("oci_image"):
         raise InvalidRequest("plugins do not run in containers here: register its program")
-    args, environment = (tuple(given.get(name) or ()) for name in ("args", "env"))
-    registration = catalog.Registered(given["command"], b64decode(given["sha256"]).hex(), args, environment)
-    await catalog.register(txn, kind, given["name"], given.get("version") or "", registration)
+    args, environment = (tuple(stored.get(name) or ()) for name in ("args", "env"))
+    registration = catalog.Registered(stored["command"], b64decode(stored["sha256"]).hex(), args, environment)
+    await catalog.register(txn, kind, stored["name"], stored.get("version") or "", registration)
 
 
-async def _pin(kind: Kind, txn: Transaction, path: str, given: Mapping[str, Any]) -> None:
-    await catalog.pin(txn, kind, given["name"], given["version"])
+async def _pin(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
+    await catalog.pin(txn, kind, stored["name"], stored["version"])
 
 
 async def take_external_keys(old: OldNamespace) -> None:
+    """Migrate the external key configurations and keys of a namespace, without contacting the key services."""
     keys = old.tenant.external_keys
 
-    async def take_config(txn: Transaction, name: str, given: Mapping[str, Any]) -> None:
-        await keys.put_config(txn, name, {"plugin": given["plugin"], **(given.get("values") or {})}, verify=False)
+    async def migrate_config(txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+        await keys.put_config(txn, name, {"plugin": stored["plugin"], **(stored.get("values") or {})}, verify=False)
 
-    async def take_key(txn: Transaction, path: str, given: Mapping[str, Any]) -> None:
+    async def migrate_key(txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
         config, _, name = path.partition("/")
-        key = StoredKey(given.get("values") or {}, tuple(given.get("grants") or ()))
+        key = StoredKey(stored.get("values") or {}, tuple(stored.get("grants") or ()))
         await keys.put_key(txn, config, name, key, verify=False)
 
-    await old.take_each("sys/external-keys/configs/", "sys/external-keys/configs", take_config)
-    await old.take_each("sys/external-keys/keys/", "sys/external-keys/keys", take_key)
+    await old.take_each("sys/external-keys/configs/", "sys/external-keys/configs", migrate_config)
+    await old.take_each("sys/external-keys/keys/", "sys/external-keys/keys", migrate_key)
 
 
 async def take_lockouts(old: OldNamespace) -> None:
-    mounts, taken = {mount.entry.accessor: mount for mount in old.tenant.router}, 0
+    """Migrate the locked-out users of a namespace's auth methods."""
+    mounts, migrated = {mount.entry.accessor: mount for mount in old.tenant.router}, 0
     for key in old.keys("core/login/lockedUsers/"):
-        accessor, _, name = key.removeprefix("root/").partition("/")  # Vault has the id of the namespace before it
-        last = old.json(f"core/login/lockedUsers/{key}")
-        if name and accessor in mounts and last is not None:
-            await old.tenant.current.lockout.lock(old.tenant, mounts[accessor], name, float(last))
-            taken += 1
-    old.took("sys/locked-users", taken)
+        accessor, _, name = key.removeprefix("root/").partition("/")  # Vault prefixes the key with the namespace ID
+        last_failure = old.json(f"core/login/lockedUsers/{key}")
+        if name and accessor in mounts and last_failure is not None:
+            await old.tenant.current.lockout.lock(old.tenant, mounts[accessor], name, float(last_failure))
+            migrated += 1
+    old.took("sys/locked-users", migrated)

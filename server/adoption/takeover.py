@@ -1,4 +1,4 @@
-"""Brings the data of an old server into a new one, which is empty, unsealed, and answers no requests yet."""
+"""Migrates the data of an old server to a new server that is empty, unsealed and not yet serving requests."""
 
 from __future__ import annotations
 
@@ -27,22 +27,24 @@ from .tokens import take_tokens
 async def take_over(
     old: OldServer, root: Tenant, told: Told = lambda *_: None, ask: AskShares = lambda *_: ()
 ) -> Report:
-    """Take over everything. ``ask`` returns the unseal keys of namespaces with their own seal. Raises WrongKeys, and
-    StoreError if something is missing at the end."""
+    """Migrate all data and return the report. ``get_shares`` provides unseal keys for namespaces with their own seal.
+
+    Raises WrongKeys if those keys are wrong, and StoreError if an object is missing from the new store at the end.
+    """
     report = Report(told)
-    whole = OldNamespace(old, "", root, report)
-    await take_settings(whole)
-    await take_audit_devices(whole)
-    await take_plugins(whole)
-    await _take_namespace(whole, ask)
-    await take_quotas(whole)
-    await take_clients(whole)
+    root_namespace = OldNamespace(old, "", root, report)
+    await take_settings(root_namespace)
+    await take_audit_devices(root_namespace)
+    await take_plugins(root_namespace)
+    await _take_namespace(root_namespace, ask)
+    await take_quotas(root_namespace)
+    await take_clients(root_namespace)
     report.check()
     return report
 
 
-async def _take_namespace(old: OldNamespace, ask: AskShares) -> None:
-    """Take over a namespace, and those in it."""
+async def _take_namespace(old: OldNamespace, get_shares: AskShares) -> None:
+    """Migrate a namespace and, recursively, its child namespaces."""
     await take_policies(old)
     await take_external_keys(old)
     await take_mfa(old)
@@ -56,57 +58,59 @@ async def _take_namespace(old: OldNamespace, ask: AskShares) -> None:
     await take_tokens(old)
     await take_lockouts(old)
     report_unknown(old)
-    async for inner in take_namespaces(old, ask):
-        await _take_namespace(inner, ask)
+    async for child in take_namespaces(old, get_shares):
+        await _take_namespace(child, get_shares)
     await count(old)
 
 
 async def _take_mount(namespace: OldNamespace, old: OldData) -> None:
+    """Enable a mount and let its engine migrate the data. If that fails, preserve the raw data for a later version."""
     tenant, report = namespace.tenant, namespace.report
-    place = tenant.namespace.path + old.point
-    report.told(place, 0)
+    api_path = tenant.namespace.path + old.point
+    report.told(api_path, 0)
     if old.point in (*SINGLETONS, "auth/token/"):
         await _identify(old, tenant)
         return
     if old.entry.get("tainted"):
-        report.leave(place, "its removal or its move was not finished on the old server")
+        report.leave(api_path, "its removal or its move was not finished on the old server")
         return
-    if old.type == "agent_registry" and not any(old.keys("")):  # Vault enables it by itself
-        report.end(place)
+    if old.type == "agent_registry" and not any(old.keys("")):  # Vault enables it automatically
+        report.end(api_path)
         return
     entry = old.renewed()
     try:
-        # A plugin finds its data when it starts, and is not asked before.
+        # An external plugin is not started here. It finds its data when it is first started.
         await tenant.store.run(lambda txn: tenant.mounts.enable(txn, entry, set_up=not entry.registered))
     except CaveauError as error:
         await keep(namespace, old, str(error))
         return
     mount = tenant.router[entry.point]
-    new = NewData(namespace, mount.prefix, mount.point)
+    writer = NewData(namespace, mount.prefix, mount.point)
     try:
-        await mount.engine.adopt(old, new)
-        await new.flush()
+        await mount.engine.adopt(old, writer)
+        await writer.flush()
     except (NotAdopted, CaveauError) as error:
-        end = await tenant.store.run(lambda txn: tenant.mounts.disable(txn, entry.point))
-        if end is not None:
-            await end()
+        finish_disable = await tenant.store.run(lambda txn: tenant.mounts.disable(txn, entry.point))
+        if finish_disable is not None:
+            await finish_disable()
         await keep(namespace, old, str(error) or f"this version has no {old.type} that can take over data")
     else:
-        report.taken[place] = await new.count_below()
+        report.taken[api_path] = await writer.count_below()
         for area in old.unread():
-            report.leave(place + area, "this version does not know this data")
+            report.leave(api_path + area, "this version does not know this data")
         if old.unknown_settings:
-            report.leave(place, f"this server does not have its settings {', '.join(old.unknown_settings)}")
+            report.leave(api_path, f"this server does not have its settings {', '.join(old.unknown_settings)}")
 
 
 async def _identify(old: OldData, tenant: Tenant) -> None:
-    """Let a mount that each namespace has by itself have the accessor and the settings of the old one."""
+    """Copy the accessor, description and configuration of an old built-in mount to its new counterpart."""
     mount = tenant.router[old.point]
-    own, given = mount.entry, old.renewed()
+    new_entry, old_entry = mount.entry, old.renewed()
     config = replace(
-        given.config,
-        token_type=given.config.token_type or own.config.token_type,
-        passthrough_request_headers=given.config.passthrough_request_headers or own.config.passthrough_request_headers,
+        old_entry.config,
+        token_type=old_entry.config.token_type or new_entry.config.token_type,
+        passthrough_request_headers=old_entry.config.passthrough_request_headers
+        or new_entry.config.passthrough_request_headers,
     )
-    entry = replace(own, accessor=given.accessor, description=given.description, config=config)
+    entry = replace(new_entry, accessor=old_entry.accessor, description=old_entry.description, config=config)
     await tenant.store.run(lambda txn: tenant.mounts.replace(txn, mount, entry))

@@ -1,7 +1,7 @@
-"""Applies files that describe a server, as `caveau apply` does, and describes existing servers in such files.
+"""Declarative configuration: applies configuration files to a server (`caveau apply`), and exports a server to them.
 
-`files` reads a folder, `plan` finds what differs on a server, and `applying` changes it. `permissions` runs the tests
-in the files, and `exporting` describes an existing server. All of them reach it only through `Api`: the command line
-does so over HTTP (`cli/http_api.py`), and the server itself with its own requests (`own_api`). `watcher` lets a server
-apply a folder whenever its files change.
+`files` reads a directory, `plan` compares it with a server, and `applier` makes the changes. `permissions` runs the
+permission tests in the files, and `exporter` exports an existing server. All of them reach the server only through
+`Api`: the CLI over HTTP (`cli/http_api.py`), and the server itself with internal requests (`internal_api`). `watcher`
+makes a server apply a directory whenever its files change.
 """

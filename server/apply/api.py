@@ -1,4 +1,4 @@
-"""What the other modules need of a server. The command line has it over HTTP, and the server itself without."""
+"""The server interface that this package uses. The CLI implements it over HTTP, and the server in process."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import Any, Final
 from .entry import Data
 
 AT_ONCE: Final = 16
-"""Number of requests at the same time."""
+"""The maximum number of requests in flight."""
 
 
 class Refused(Exception):
-    """The server answered with an error. The message has its text, without the request."""
+    """The server returned an error. The message is the server's error text, without the request."""
 
     def __init__(self, message: str, status: int) -> None:
         super().__init__(message)
@@ -21,29 +21,32 @@ class Refused(Exception):
 
     @property
     def unsupported(self) -> bool:
-        """Whether the path does not exist, or not for this operation."""
+        """Whether the error means that the path does not exist or does not support the operation."""
         return self.status == 405 or (self.status == 404 and re.search("unsupported|no handler", str(self)) is not None)
 
 
 class Api:
-    """Requests to a server, several at a time. All of them raise Refused. This class is for an empty server, which
-    tests of files need."""
+    """A client for a server's API. Methods may be called concurrently, and raise ApiError if the server returns an
+    error.
+
+    This base class behaves like an empty server, which is used to test files without a server.
+    """
 
     async def read(self, path: str) -> Data | None:
-        """The data at ``path``; None if there is nothing."""
+        """Return the data at ``path``, or None if nothing is there."""
         return None
 
     async def list(self, path: str) -> Mapping[str, Any]:
-        """What a folder lists, with what the server says about each; empty if there is nothing."""
+        """Return the keys of a folder with their key info, or an empty mapping if it has none."""
         return {}
 
     async def write(self, path: str, data: Mapping[str, Any]) -> Data:
-        """Returns the data of the answer."""
+        """Write ``data`` to ``path``, and return the data of the response."""
         raise NotImplementedError
 
     async def delete(self, path: str) -> None:
         raise NotImplementedError
 
     async def openapi(self) -> Mapping[str, Any]:
-        """The description of the API, as OpenAPI 3."""
+        """Return the server's OpenAPI 3 document."""
         return {}

@@ -1,4 +1,4 @@
-"""Changes a server as planned."""
+"""Applies a plan to a server."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from .files import load
 from .plan import Change, Plan, Planner, Problem, hidden_values
 from .present import Unknown
 
-_NOTED_AT_ONCE = 200  # objects; if the server stops before, only these are written again
+_NOTED_AT_ONCE = 200  # objects; after a crash, at most this many are written again
 
 
 class Applier(Planner):
-    """Also makes the server have what ``folder`` describes. It can be interrupted at any time: the next run continues.
+    """A planner that also applies its plan. It can be interrupted at any time, and the next run continues the work.
 
     ``done`` is called with each change that was made.
     """
@@ -28,30 +28,34 @@ class Applier(Planner):
         self._not_noted: dict[str, Data] = {}
 
     async def apply(self, plan: Plan) -> list[Problem]:
-        """Make the changes. Returns those that the server refused, with the reason.
+        """Make the planned changes, and return a problem for each one that the server rejected.
 
-        What is refused is tried again as long as other changes succeed, because it may need them.
+        Rejected changes are retried as long as other changes succeed, because they may depend on those. Objects are
+        deleted last, and only if every other change succeeded.
         """
         by_entry = {id(change.entry): change for change in plan.changes if change.entry is not None}
         ordered = [[by_entry[id(entry)] for entry in stage if id(entry) in by_entry] for stage in self.stages]
-        refused = [each for stage in ordered if stage for each in await self._make(stage)]
-        while refused:
-            again = await self._make([change for change, _ in refused])
-            if len(again) == len(refused):
+        rejected = [failure for stage in ordered if stage for failure in await self._make(stage)]
+        while rejected:
+            still_rejected = await self._make([change for change, _ in rejected])
+            if len(still_rejected) == len(rejected):
                 break
-            refused = again
-        if not refused:
-            refused += await self._make([each for each in reversed(plan.changes) if each.entry is None])
-        return [Problem(each.name, each.entry.origin if each.entry else "", reason) for each, reason in refused]
+            rejected = still_rejected
+        if not rejected:
+            rejected += await self._make([change for change in reversed(plan.changes) if change.entry is None])
+        return [
+            Problem(change.name, change.entry.origin if change.entry else "", reason) for change, reason in rejected
+        ]
 
     async def _make(self, changes: Iterable[Change]) -> list[tuple[Change, str]]:
-        """Make changes that do not need each other. Returns those that were refused."""
+        """Make independent changes concurrently, and return the rejected ones with their errors."""
         outcomes = await asyncio.gather(*map(self._attempt, changes))
         await self._note()
         await self.present.refresh()
-        return [each for each in outcomes if each is not None]
+        return [outcome for outcome in outcomes if outcome is not None]
 
     async def _attempt(self, change: Change) -> tuple[Change, str] | None:
+        """Make one change. Return None on success, or the change and the error message."""
         async with self._slots:
             try:
                 await self._carry_out(change)
@@ -59,47 +63,52 @@ class Applier(Planner):
                 return change, f"{missing} does not exist"
             except (Refused, FolderError) as error:
                 if change.entry is not None:
-                    change.found = None  # to read it again: perhaps a request of an interrupted run was still under way
+                    # Read it again on retry: a request from an interrupted run may still have been in flight.
+                    change.found = None
                 return change, str(error)
         self._done(change)
         return None
 
     async def _carry_out(self, change: Change) -> None:
+        """Write or delete the object of a change, reading it first if necessary, and queue its fingerprints."""
         if change.found is None:
             assert change.entry is not None
             fields = await self.present.filled(change.entry.fields)
-            found = await self.present.object(change.entry.path, fields)
-            shown = await found.read()
-            if shown is not None:
-                change.fields = tuple(found.differing(fields, shown))
+            target = await self.present.object(change.entry.path, fields)
+            current = await target.read()
+            if current is not None:
+                change.fields = tuple(target.differing(fields, current))
         else:
-            found, fields, shown = change.found
+            target, fields, current = change.found
         if change.action == "delete":
-            await found.delete()
-            if not found.exact:
-                await self.marks.note({found.name: {}})  # somebody may create it again, with another password
+            await target.delete()
+            if not target.exact:
+                await self.marks.note({target.name: {}})  # it may be recreated with a different password
             return
-        if shown is None or change.fields:
-            settled = () if shown is None else change.settled
-            await found.write({name: value for name, value in fields.items() if name not in settled}, shown)
-        if not found.exact:
-            after = await found.read() or {}
-            self._not_noted[found.name] = hidden_values(fields, after, found.differing(fields, after))
+        if current is None or change.fields:
+            settled = () if current is None else change.settled
+            await target.write({name: value for name, value in fields.items() if name not in settled}, current)
+        if not target.exact:
+            written = await target.read() or {}
+            self._not_noted[target.name] = hidden_values(fields, written, target.differing(fields, written))
             if len(self._not_noted) >= _NOTED_AT_ONCE:
                 await self._note()
 
     async def _note(self) -> None:
-        noted, self._not_noted = {name: values for name, values in self._not_noted.items() if values}, {}
-        await self.marks.note(noted)
+        """Store the queued fingerprints of write-only fields on the server."""
+        pending, self._not_noted = {name: values for name, values in self._not_noted.items() if values}, {}
+        await self.marks.note(pending)
 
 
 async def apply(api: Api, path: Path, *, anywhere: bool = False) -> None:
-    """Make the server have what the files describe. Raises InvalidRequest with all that is wrong. ``anywhere``: see
-    ``load``."""
+    """Reconcile the server with the files at ``path``. See ``load`` for ``anywhere``.
+
+    Raises InvalidRequest with a list of all problems.
+    """
     try:
         applier = Applier(api, await asyncio.to_thread(load, path, anywhere=anywhere))
-        found = await applier.plan()
-        problems = found.problems + await applier.apply(found)
+        plan = await applier.plan()
+        problems = plan.problems + await applier.apply(plan)
     except (FolderError, Refused) as error:
         raise InvalidRequest(str(error)) from None
     if problems:

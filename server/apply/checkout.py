@@ -1,4 +1,4 @@
-"""Signs that the files in a folder are being replaced, so that some may be missing for a moment."""
+"""Detects that the files in a directory are being replaced, so that some may be temporarily missing."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final
 _GIT_STEPS: Final = (
     "index.lock", "MERGE_HEAD", "CHERRY_PICK_HEAD", "REVERT_HEAD", "BISECT_LOG", "rebase-merge", "rebase-apply",
 )  # fmt: skip
-"""Files that Git has only while a command changes the checkout, or waits for somebody to continue."""
+"""Files that exist only while a Git command is changing the checkout, or is waiting for the user to continue."""
 _PARTIAL: Final = re.compile(
     r"\.[^.].*\.(?![a-z]+$)[A-Za-z0-9]{6}|\.~tmp~|\.rsync-partial"  # rsync
     r"|[.~]syncthing[.~].+\.tmp"
@@ -20,57 +20,60 @@ _PARTIAL: Final = re.compile(
 """Names of files that are still being copied."""
 
 
-def unfinished(folder: Path) -> str:
-    """Why files may be missing in ``folder``; empty if there is no sign of that."""
-    return replacing(folder) or next(_empty(folder.resolve()), "")
+def unfinished(directory: Path) -> str:
+    """Return a reason why files may be temporarily missing from ``directory``, or an empty string."""
+    return replacing(directory) or next(_empty(directory.resolve()), "")
 
 
-def replacing(folder: Path) -> str:
-    """Which program is replacing the files at the moment; empty if none is known."""
-    folder = folder.resolve()
-    git = _git(folder)
+def replacing(directory: Path) -> str:
+    """Describe a Git command or file copy that is in progress in ``directory``, or return an empty string."""
+    directory = directory.resolve()
+    git = _git(directory)
     for step in [git / name for name in _GIT_STEPS] if git else ():
         if os.path.exists(step):
             return f"a Git command is not finished: there is {step}"
-    return next(_copying(folder), "")
+    return next(_copying(directory), "")
 
 
-def head(folder: Path) -> tuple[int, ...]:
-    """Changes when Git has moved to another commit, which it notes after it has written the files."""
-    git = _git(folder.resolve())
+def head(directory: Path) -> tuple[int, ...]:
+    """Return a value that changes when Git moves to another commit, which it records after writing the files."""
+    git = _git(directory.resolve())
     return tuple(_changed(git / name) for name in ("HEAD", "logs/HEAD")) if git else ()
 
 
-def _git(folder: Path) -> Path | None:
-    """Where Git keeps the state of the checkout that ``folder`` is in."""
-    for place in (folder, *folder.parents):
-        found = place / ".git"
+def _git(directory: Path) -> Path | None:
+    """Return the Git directory of the checkout that contains ``directory``, or None."""
+    for ancestor in (directory, *directory.parents):
+        git_path = ancestor / ".git"
         try:
-            if found.is_dir():
-                return found
-            if found.is_file():  # of a worktree, such as git-sync has
-                return place / found.read_text().removeprefix("gitdir:").strip()
+            if git_path.is_dir():
+                return git_path
+            if git_path.is_file():  # a linked worktree, as git-sync uses
+                return ancestor / git_path.read_text().removeprefix("gitdir:").strip()
         except (OSError, UnicodeDecodeError):
             return None
     return None
 
 
-def _copying(folder: Path) -> Iterator[str]:
-    for where, below, names in os.walk(folder):
-        for name in (*below, *names):
+def _copying(directory: Path) -> Iterator[str]:
+    """Yield a message for each temporary file of a copy that is in progress."""
+    for parent, subdirs, names in os.walk(directory):
+        for name in (*subdirs, *names):
             if _PARTIAL.fullmatch(name):
-                yield f"a file is being copied: there is {os.path.join(where, name)}"
-        below[:] = [name for name in below if not name.startswith(".")]
+                yield f"a file is being copied: there is {os.path.join(parent, name)}"
+        subdirs[:] = [name for name in subdirs if not name.startswith(".")]
 
 
-def _empty(folder: Path) -> Iterator[str]:
-    for where, below, names in os.walk(folder):
-        if not below and not names:
-            yield f"{where} is empty, as if something were not mounted there. If it is not needed, remove it"
-        below[:] = [name for name in below if not name.startswith(".")]
+def _empty(directory: Path) -> Iterator[str]:
+    """Yield a message for each empty directory, which may be a mount point with nothing mounted."""
+    for parent, subdirs, names in os.walk(directory):
+        if not subdirs and not names:
+            yield f"{parent} is empty, as if something were not mounted there. If it is not needed, remove it"
+        subdirs[:] = [name for name in subdirs if not name.startswith(".")]
 
 
 def _changed(file: Path) -> int:
+    """Return the modification time of a file in nanoseconds, or 0 if it cannot be read."""
     try:
         return file.stat().st_mtime_ns
     except OSError:

@@ -1,4 +1,4 @@
-"""Whether a server already has a value. It may show it in another form: ``1h`` as 3600, ``b,a`` as a list."""
+"""Compares desired values with a server's, which may be normalized: ``1h`` to 3600, or ``b,a`` to a list."""
 
 from __future__ import annotations
 
@@ -11,74 +11,79 @@ from ...framework.wire import parse_bool, parse_duration
 _EMPTY: tuple[Any, ...] = (None, "", [], {}, 0, False)
 
 
-def same(wanted: Any, shown: Any) -> bool:
-    """Whether a server that shows ``shown`` was given ``wanted``, or something that means the same.
+def same(desired: Any, actual: Any) -> bool:
+    """Return whether ``actual``, as the server returns it, is equivalent to the ``desired`` value.
 
-    If in doubt, it is not. Then it is written once more than needed, which the marks notice (see ``marks``).
+    When in doubt, return False. That costs one unnecessary write, after which the stored fingerprint shows that the
+    value is unchanged (see ``fingerprints``).
     """
-    if wanted == shown and isinstance(wanted, bool) == isinstance(shown, bool):
+    if desired == actual and isinstance(desired, bool) == isinstance(actual, bool):
         return True
-    if _is_empty(wanted) and _is_empty(shown):
+    if _is_empty(desired) and _is_empty(actual):
         return True
     try:
-        if isinstance(shown, bool):
-            return parse_bool(wanted) is shown
-        if isinstance(shown, int | float):
-            return parse_duration(wanted) == shown
+        if isinstance(actual, bool):
+            return parse_bool(desired) is actual
+        if isinstance(actual, int | float):
+            return parse_duration(desired) == actual
     except (ValueError, TypeError):
         return False
-    if isinstance(shown, list):
-        return _same_list(wanted, shown)
-    if isinstance(shown, Mapping):
-        return _same_map(wanted, shown)
-    return isinstance(shown, str) and _same_text(wanted, shown)
+    if isinstance(actual, list):
+        return _same_list(desired, actual)
+    if isinstance(actual, Mapping):
+        return _same_map(desired, actual)
+    return isinstance(actual, str) and _same_text(desired, actual)
 
 
 def _is_empty(value: Any) -> bool:
-    return any(value is each or (value == each and type(value) is type(each)) for each in _EMPTY) or value == "0s"
+    """Return whether a value is null, false, zero, a zero duration or empty."""
+    return any(value is empty or (value == empty and type(value) is type(empty)) for empty in _EMPTY) or value == "0s"
 
 
-def _same_text(wanted: Any, shown: str) -> bool:
-    if isinstance(wanted, bool):
-        return str(wanted).lower() == shown.lower()
-    if isinstance(wanted, dict | list):
+def _same_text(desired: Any, actual: str) -> bool:
+    """Compare a value with a string, ignoring line endings, surrounding whitespace and the notation of durations."""
+    if isinstance(desired, bool):
+        return str(desired).lower() == actual.lower()
+    if isinstance(desired, dict | list):
         return False
-    if str(wanted).replace("\r\n", "\n").strip() == shown.replace("\r\n", "\n").strip():
+    if str(desired).replace("\r\n", "\n").strip() == actual.replace("\r\n", "\n").strip():
         return True
-    if not shown[-1:].isalpha():  # it has no unit: 0123 and 123 are different names
+    if not actual[-1:].isalpha():  # no unit, so not a duration: 0123 and 123 are different names
         return False
     try:
-        return parse_duration(wanted) == parse_duration(shown)
+        return parse_duration(desired) == parse_duration(actual)
     except (ValueError, TypeError):
         return False
 
 
-def _same_list(wanted: Any, shown: list[Any]) -> bool:
-    if isinstance(wanted, str):
+def _same_list(desired: Any, actual: list[Any]) -> bool:
+    """Compare a list, a JSON or comma-separated string, or a single value with the server's list."""
+    if isinstance(desired, str):
         try:
-            wanted = json.loads(wanted) if wanted.startswith("[") else [each.strip() for each in wanted.split(",")]
+            desired = json.loads(desired) if desired.startswith("[") else [item.strip() for item in desired.split(",")]
         except ValueError:
             return False
-    if not isinstance(wanted, list):
-        wanted = [wanted]
-    if len(wanted) == len(shown) and all(map(same, wanted, shown)):
+    if not isinstance(desired, list):
+        desired = [desired]
+    if len(desired) == len(actual) and all(map(same, desired, actual)):
         return True
-    if not all(isinstance(each, str) for each in (*wanted, *shown)):
+    if not all(isinstance(item, str) for item in (*desired, *actual)):
         return False
-    # a list that the server has sorted is a set, unless it has statements
-    return shown == sorted(shown) and sorted(set(wanted)) == shown and " " not in "".join(shown)
+    # A list that the server returns sorted is treated as a set, unless it has spaces, as SQL statements do.
+    return actual == sorted(actual) and sorted(set(desired)) == actual and " " not in "".join(actual)
 
 
-def _same_map(wanted: Any, shown: Mapping[str, Any]) -> bool:
-    if isinstance(wanted, str):
+def _same_map(desired: Any, actual: Mapping[str, Any]) -> bool:
+    """Compare a mapping, a JSON string or a list of ``key=value`` strings with the server's mapping."""
+    if isinstance(desired, str):
         try:
-            wanted = json.loads(wanted)
+            desired = json.loads(desired)
         except ValueError:
             return False
-    if isinstance(wanted, list) and all(isinstance(each, str) and "=" in each for each in wanted):
-        wanted = dict(each.split("=", 1) for each in wanted)
+    if isinstance(desired, list) and all(isinstance(pair, str) and "=" in pair for pair in desired):
+        desired = dict(pair.split("=", 1) for pair in desired)
     return (
-        isinstance(wanted, Mapping)
-        and wanted.keys() == shown.keys()
-        and all(same(value, shown[name]) for name, value in wanted.items())
+        isinstance(desired, Mapping)
+        and desired.keys() == actual.keys()
+        and all(same(value, actual[name]) for name, value in desired.items())
     )

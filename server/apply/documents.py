@@ -1,4 +1,4 @@
-"""Parses the formats in which objects can be described: HCL, YAML and JSON."""
+"""Parses the formats of declarative configuration files: HCL, YAML and JSON."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _WIDTH = 110
 
 
 class Part(NamedTuple):
-    """An item at the top of a document. ``labels``: see ``hcl.Item``."""
+    """A top-level item of a document. See ``hcl.Item`` for ``labels``."""
 
     key: str
     value: Any
@@ -26,7 +26,7 @@ class Part(NamedTuple):
 
 
 class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # it is missing in some builds
-    """Converts only what JSON has too: numbers, true, false and null. Everything else is text, as it is written.
+    """A YAML loader that resolves only JSON's scalars: numbers, true, false and null. Other scalars stay strings.
 
     YAML 1.1 would also convert the password ``0123`` to 83, ``12:30`` to 750, and ``no`` to false.
     """
@@ -34,16 +34,17 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  # declared so in the base class
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
+        """Construct a mapping with string keys. Duplicate keys are rejected, unless they come from a merge (``<<``)."""
         self.flatten_mapping(node)
-        given: set[str] = set()
+        seen_keys: set[str] = set()
         for key in [key for key, _ in node.value if isinstance(key, yaml.ScalarNode)]:
             key.tag = "tag:yaml.org,2002:str"
             is_merged = not node.start_mark.index <= key.start_mark.index < node.end_mark.index
-            if key.value in given and not is_merged:
+            if key.value in seen_keys and not is_merged:
                 raise yaml.constructor.ConstructorError(None, None, f"{key.value} is given twice", key.start_mark)
-            given |= set() if is_merged else {key.value}
-        found: dict[Any, Any] = super().construct_mapping(node, deep)
-        return found
+            seen_keys |= set() if is_merged else {key.value}
+        mapping: dict[Any, Any] = super().construct_mapping(node, deep)
+        return mapping
 
 
 for _kind, _form, _first in (
@@ -57,7 +58,7 @@ for _kind, _form, _first in (
 
 
 class Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[misc]  # as above
-    """Quotes each text that ``Loader`` or another program would convert. Short lists are on one line."""
+    """A YAML dumper that quotes strings which ``Loader`` or other parsers would convert, and inlines simple lists."""
 
     yaml_implicit_resolvers: dict[Any, Any] = {  # noqa: RUF012  # as above
         first: [*yaml.SafeDumper.yaml_implicit_resolvers.get(first, ()), *Loader.yaml_implicit_resolvers.get(first, ())]
@@ -69,13 +70,15 @@ class Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[mis
 
 
 def _text_node(dumper: Dumper, text: str) -> yaml.Node:
+    """Represent a string, as a literal block if it has several lines."""
     node: yaml.Node = dumper.represent_scalar("tag:yaml.org,2002:str", text, "|" if "\n" in text else None)
     return node
 
 
 def _list_node(dumper: Dumper, values: list[Any]) -> yaml.Node:
-    short = all(not isinstance(each, dict | list) and "\n" not in str(each) for each in values)
-    node: yaml.Node = dumper.represent_sequence("tag:yaml.org,2002:seq", values, flow_style=short)
+    """Represent a list, in flow style if all its items are single-line scalars."""
+    is_simple = all(not isinstance(value, dict | list) and "\n" not in str(value) for value in values)
+    node: yaml.Node = dumper.represent_sequence("tag:yaml.org,2002:seq", values, flow_style=is_simple)
     return node
 
 
@@ -84,13 +87,16 @@ Dumper.add_representer(list, _list_node)
 
 
 def as_yaml(objects: Mapping[str, Any]) -> str:
-    """The text of a file with ``objects`` by their paths."""
+    """Serialize ``objects``, keyed by API path, as YAML."""
     text: str = yaml.dump(objects, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=_WIDTH)
     return text
 
 
 def parse(name: str, text: str) -> Iterator[Part]:
-    """The top of a document, whose format follows from the ``name`` of its file. Raises FolderError."""
+    """Yield the top-level items of a document, whose format is detected from its file ``name`` and its content.
+
+    Raises ConfigFilesError if the document is invalid.
+    """
     try:
         if name.endswith(".hcl"):
             for item in hcl.parse(text).items:
@@ -112,6 +118,7 @@ def parse(name: str, text: str) -> Iterator[Part]:
 
 
 def _yaml(text: str) -> Iterator[Part]:
+    """Yield the top-level items of every document in a YAML stream."""
     yamltext.check(text)
     loader = Loader(text)
     try:

@@ -1,4 +1,4 @@
-"""What files describe: the objects of a server, by the path and the fields that ``caveau write`` would get."""
+"""The parsed configuration: server objects, each given by the path and fields that ``caveau write`` would take."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ Data: TypeAlias = dict[str, Any]
 
 
 class FolderError(ValueError):
-    """The files cannot be used. The message names the file and the line, and says what to change."""
+    """The configuration files are invalid. The message names the file and the line, and explains what to change."""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """An object. ``fields`` may contain references (see ``references``). ``origin`` is its file and line."""
+    """A declared object. ``fields`` may contain references (see ``references``). ``origin`` is its file and line."""
 
     path: str
     fields: Mapping[str, Any] = field(repr=False)
@@ -26,10 +26,10 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """The content of all files."""
+    """The combined content of all configuration files."""
 
     entries: tuple[Entry, ...]
     variables: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    owned: tuple[str, ...] = ()  # the paths below which nothing else may exist
-    tests: tuple[Entry, ...] = ()  # who may do what: see `permissions`
-    outside: tuple[str, ...] = ()  # links out of the folder, which were not followed: objects may be missing here
+    owned: tuple[str, ...] = ()  # path prefixes below which undeclared objects are deleted
+    tests: tuple[Entry, ...] = ()  # permission tests: see `permissions`
+    outside: tuple[str, ...] = ()  # symlinks out of the directory; not followed, so objects may be missing

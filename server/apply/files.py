@@ -1,7 +1,7 @@
-"""Reads a folder of files that describe objects.
+"""Reads a directory of declarative configuration files.
 
-Every ``.yaml``, ``.yml``, ``.hcl`` and ``.json`` file is read, also in folders below. Hidden files are not, nor those
-whose content is the value of a field, as in ``policy: "@shop.hcl"``.
+Every ``.yaml``, ``.yml``, ``.hcl`` and ``.json`` file is read, including those in subdirectories. Hidden files are
+skipped, and so are files that are included as the value of a field, as in ``policy: "@shop.hcl"``.
 """
 
 from __future__ import annotations
@@ -21,30 +21,33 @@ from .tree import LEFT_OUT, Outside, Tree
 
 _SUFFIXES = (".hcl", ".json", ".yaml", ".yml")
 _SECTIONS = ("owns", "tests", "variables")
-_LARGEST = 64 << 20  # bytes
+_LARGEST = 64 << 20
 
 
-def load(place: Path, given: Mapping[str, Any] | None = None, *, anywhere: bool = False) -> Folder:
-    """Read a folder, or a single file. ``given`` are the values of variables. Raises FolderError.
+def load(path: Path, overrides: Mapping[str, Any] | None = None, *, anywhere: bool = False) -> Folder:
+    """Load a directory or a single file. ``overrides`` sets variables. Raises ConfigFilesError if the files are
+    invalid.
 
-    A link to a file outside of the folder is followed only if the files may be ``anywhere``: if whoever wants them to
-    be read has written them, or may read that file anyway.
+    A symlink to a file outside the directory is followed only if ``anywhere`` is set. Set it only if the user who
+    requests the load wrote the files, or can read the linked file anyway.
     """
-    reader = _Reader(Tree(place), anywhere=anywhere)
+    reader = _Reader(Tree(path), anywhere=anywhere)
     reader.read_all()
     try:
-        return reader.folder(given or {})
+        return reader.folder(overrides or {})
     except FolderError as error:
         raise FolderError("\n".join([str(error), *(f"{name}: {LEFT_OUT}" for name in reader.outside)])) from None
 
 
 def values(file: Path) -> dict[str, Any]:
-    """The values of variables in a file, which can be encrypted. Raises FolderError."""
+    """Read variable values from a file, which may be encrypted. Raises ConfigFilesError if it is invalid."""
     reader = _Reader(Tree(file), anywhere=True)
     return {part.key: part.value for part in reader.parts(file.resolve())}
 
 
 class _Reader:
+    """Parses the files of a directory tree and combines them into a ``DeclaredConfig``."""
+
     def __init__(self, tree: Tree, *, anywhere: bool) -> None:
         self._tree = tree
         self._anywhere = anywhere
@@ -53,7 +56,7 @@ class _Reader:
         self.outside: list[str] = []
 
     def read_all(self) -> None:
-        """Parse all files. Raises FolderError if a folder cannot be read."""
+        """Parse all files. Raises ConfigFilesError if a directory cannot be read."""
         single = not self._tree.is_folder
         try:
             for path in self._tree.files():
@@ -65,7 +68,7 @@ class _Reader:
             self.outside += map(self._name, self._tree.outside)
 
     def _read(self, path: Path) -> None:
-        """Parse a file. An error counts only if it is not the value of a field, and may have any content."""
+        """Parse a file, deferring any error. The error is ignored if the file is included as the value of a field."""
         try:
             self._parts[path] = self.parts(path)
         except Outside:
@@ -74,21 +77,26 @@ class _Reader:
             self._failed[path] = error
 
     def parts(self, path: Path) -> Sequence[Part]:
-        """What is at the top of a file. Raises FolderError, and Outside."""
+        """Return the top-level items of a file, decrypted if necessary. Raises ConfigFilesError or OutsideTree."""
         name = self._name(path)
         text = self._text(path, name, anywhere=self._anywhere)
-        found = list(parse(name, text))
-        return list(decrypted(name, text)) if is_encrypted(found) else found
+        items = list(parse(name, text))
+        return list(decrypted(name, text)) if is_encrypted(items) else items
 
-    def folder(self, given: Mapping[str, Any]) -> Folder:
-        values = {
+    def folder(self, overrides: Mapping[str, Any]) -> Folder:
+        """Combine the parsed files, except those included as field values. Raises ConfigFilesError if they are
+        invalid.
+        """
+        included = {
             file for path, parts in self._parts.items() for part in parts for file in self._named(path, part.value)
         }
         for path, error in self._failed.items():
-            if path not in values:
+            if path not in included:
                 raise error
-        parts = [(path, part) for path, found in self._parts.items() if path not in values for part in found]
-        variables = self._variables(parts, given)
+        parts = [
+            (path, part) for path, file_parts in self._parts.items() if path not in included for part in file_parts
+        ]
+        variables = self._variables(parts, overrides)
         entries: list[Entry] = []
         seen: dict[str, str] = {}
         owned: list[str] = []
@@ -100,30 +108,31 @@ class _Reader:
             elif part.key == "tests":
                 tests += _tests(part.value, variables, origin)
             elif part.key != "variables":
-                found = list(self._entries(path, part, origin, variables))
-                for entry in found[:1]:
+                new_entries = list(self._entries(path, part, origin, variables))
+                for entry in new_entries[:1]:
                     if seen.setdefault(entry.path, origin) != origin:
                         raise FolderError(f"{origin}: {entry.path} is also in {seen[entry.path]}")
-                entries += found
+                entries += new_entries
         return Folder(tuple(entries), variables, tuple(owned), tuple(tests), tuple(self.outside))
 
     def _entries(self, path: Path, part: Part, origin: str, variables: Mapping[str, Any]) -> Iterator[Entry]:
-        """The objects of an item. A list describes several that are created at the same path."""
+        """Yield the objects of a top-level item. A list declares several objects that are created at the same path."""
         if part.key == "path" and part.labels:
             raise FolderError(f'{origin}: this is a policy. Name the file where the policy is: policy = "@{path.name}"')
         if "/" not in part.key.strip("/") or part.labels:
             raise FolderError(
                 f"{origin}: {part.key} is neither the path of an object nor one of {', '.join(_SECTIONS)}"
             )
-        where = str(fill(part.key, lambda name: _variable(variables, name, origin))).strip("/")
+        api_path = str(fill(part.key, lambda name: _variable(variables, name, origin))).strip("/")
         for fields in part.value if isinstance(part.value, list) else [part.value or {}]:
             if not isinstance(fields, dict):
-                raise FolderError(f"{origin}: {where} needs fields, such as type: kv")
-            yield Entry(where, self._with_files(path, fields, origin), origin)
+                raise FolderError(f"{origin}: {api_path} needs fields, such as type: kv")
+            yield Entry(api_path, self._with_files(path, fields, origin), origin)
 
     # -- variables ---------------------------------------------------------------------------------
 
-    def _variables(self, parts: Sequence[tuple[Path, Part]], given: Mapping[str, Any]) -> dict[str, Any]:
+    def _variables(self, parts: Sequence[tuple[Path, Part]], overrides: Mapping[str, Any]) -> dict[str, Any]:
+        """Merge the declared variables with ``overrides``. Raises ConfigFilesError for an unknown or unset variable."""
         declared: dict[str, Any] = {}
         for path, part in parts:
             if part.key == "variables":
@@ -131,9 +140,9 @@ class _Reader:
                     raise FolderError(f"{self._name(path)}:{part.line}: variables need names and values")
                 declared |= part.value
         used = {name for _, part in parts for name in names([part.key, part.value]) if not is_object(name)}
-        if unknown := sorted(given.keys() - declared.keys() - used):
+        if unknown := sorted(overrides.keys() - declared.keys() - used):
             raise FolderError(f"no file uses the variable {unknown[0]}")
-        variables = {**declared, **given}
+        variables = {**declared, **overrides}
         if missing := sorted(name for name in used if variables.get(name) is None):
             raise FolderError(f"the variable {missing[0]} has no value")
         return {name: literal(value) for name, value in variables.items()}
@@ -141,32 +150,38 @@ class _Reader:
     # -- files as values ---------------------------------------------------------------------------
 
     def _named(self, path: Path, value: Any) -> Iterator[Path]:
-        """The files whose content is a value in ``value``, which is in the file ``path``."""
+        """Return the files that ``value``, which is in the file ``path``, includes with ``@``."""
         return (Path(os.path.normpath(path.parent / text[1:])) for text in texts(value) if text.startswith("@"))
 
     def _with_files(self, path: Path, value: Any, origin: str, field: str = "") -> Any:
-        """``value`` with the content of these files. ``\\@`` is a literal ``@``, as on the command line."""
+        """Return ``value`` with each ``@file`` replaced by the file's content. ``\\@`` is a literal ``@``, as in the
+        CLI.
+        """
         if isinstance(value, dict):
-            return {key: self._with_files(path, each, origin, key) for key, each in value.items()}
+            return {key: self._with_files(path, item, origin, key) for key, item in value.items()}
         if isinstance(value, list):
-            return [self._with_files(path, each, origin, field) for each in value]
+            return [self._with_files(path, item, origin, field) for item in value]
         if not isinstance(value, str) or isinstance(value, Literal):
             return value
         if re.match(r"\\+@", value):
             return value[1:]
         for file in self._named(path, value):
-            # It may be a password: do not show it.
-            named = f"{origin}: {field} begins with @, so it names a file, which"
+            # The value may be a password, so it must not appear in error messages.
+            error_prefix = f"{origin}: {field} begins with @, so it names a file, which"
             try:
-                return Literal(self._text(file, named))
+                return Literal(self._text(file, error_prefix))
             except Outside:
-                raise FolderError(f"{named} is outside of the folder") from None
+                raise FolderError(f"{error_prefix} is outside of the folder") from None
             except FolderError as error:
                 raise FolderError(f"{error}. If no file is meant, begin with \\@") from None
         return value
 
     def _text(self, path: Path, name: str, *, anywhere: bool = False) -> str:
-        """The content of a file, which is called ``name`` in errors. Raises FolderError, and Outside."""
+        """Read a text file, which error messages call ``name``.
+
+        Raises ConfigFilesError if it is unreadable, too large or not text, and OutsideTree if it is outside the
+        directory.
+        """
         try:
             if anywhere:
                 with path.open("rb") as file:
@@ -182,25 +197,29 @@ class _Reader:
             raise FolderError(f"{name} is not text") from None
 
     def _name(self, path: Path) -> str:
+        """Return the path to show in messages: relative to the root directory, or only the file name if outside it."""
         return str(path.relative_to(self._tree.root)) if path.is_relative_to(self._tree.root) else path.name
 
 
 def _variable(variables: Mapping[str, Any], name: str, origin: str) -> Any:
+    """Return the value of a variable. Raises ConfigFilesError if ``name`` refers to an object instead."""
     if is_object(name):
         raise FolderError(f"{origin}: only variables can be used here, not ${{{name}}}")
     return variables[name]
 
 
 def _paths(value: Any, origin: str) -> list[str]:
-    found = value if isinstance(value, list) else [value]
-    if not all(isinstance(each, str) for each in found):
+    """Parse the ``owns`` section into a list of path prefixes."""
+    paths = value if isinstance(value, list) else [value]
+    if not all(isinstance(path, str) for path in paths):
         raise FolderError(f"{origin}: owns is a list of paths, such as sys/policies/acl")
-    return [each.strip("/") for each in found]
+    return [path.strip("/") for path in paths]
 
 
 def _tests(value: Any, variables: Mapping[str, Any], origin: str) -> Iterator[Entry]:
+    """Parse the ``tests`` section into one entry per test subject."""
     value = fill(value, lambda name: _variable(variables, name, origin))
-    if not isinstance(value, dict) or not all(isinstance(each, dict) for each in value.values()):
+    if not isinstance(value, dict) or not all(isinstance(subject_rules, dict) for subject_rules in value.values()):
         raise FolderError(f"{origin}: tests name who is meant, and what they may do")
-    for who, rules in value.items():
-        yield Entry(who, rules, origin)
+    for subject, rules in value.items():
+        yield Entry(subject, rules, origin)

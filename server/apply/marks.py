@@ -1,7 +1,7 @@
-"""Notes on the server about fields that it does not show as they were written, such as passwords.
+"""Fingerprints of fields that the server does not return as they were written, such as passwords.
 
-The server keeps only a keyed hash of them (see ``sys/applied``). So a changed password in the files is noticed, and one
-that is still the same is not written again.
+The server stores only a keyed hash of each value (see ``sys/applied``). This detects a password that has changed in the
+files, and avoids rewriting one that has not.
 """
 
 from __future__ import annotations
@@ -12,32 +12,36 @@ from typing import Any
 from .api import Api, Refused
 
 _PATH = "sys/applied"
-_MANY = 500  # objects in one request
+_MANY = 500  # objects per request
 
 Values = Mapping[str, Mapping[str, Any]]
-"""What stands for each field of an object, by the names of the objects."""
+"""The values to fingerprint, by object name and then by field name."""
 
 
 class Marks:
+    """A client for the fingerprints at ``sys/applied``. It does nothing if the server lacks that endpoint."""
+
     def __init__(self, api: Api) -> None:
         self._api = api
-        self.kept = True  # other servers than Caveau do not keep them
+        self.kept = True  # only Caveau stores fingerprints
 
     async def unchanged(self, values: Values) -> Mapping[str, set[str]]:
-        """The fields that still have the value that was noted."""
-        found: dict[str, set[str]] = {}
+        """Return, for each object, the fields whose values match their stored fingerprints."""
+        unchanged: dict[str, set[str]] = {}
         names = list(values)
         for start in range(0, len(names), _MANY):
-            part = {name: values[name] for name in names[start : start + _MANY]}
-            answer = await self._ask(f"{_PATH}/compare", part)
-            found |= {name: set(fields) for name, fields in (answer.get("unchanged") or {}).items()}
-        return found
+            batch = {name: values[name] for name in names[start : start + _MANY]}
+            response = await self._ask(f"{_PATH}/compare", batch)
+            unchanged |= {name: set(fields) for name, fields in (response.get("unchanged") or {}).items()}
+        return unchanged
 
     async def note(self, values: Values) -> None:
+        """Store the fingerprints of ``values`` on the server."""
         if values:
             await self._ask(_PATH, values)
 
     async def _ask(self, path: str, values: Values) -> Mapping[str, Any]:
+        """Send ``values`` to a fingerprint endpoint. Return an empty response if the server does not support it."""
         try:
             return await self._api.write(path, {"objects": values}) if self.kept else {}
         except Refused as error:

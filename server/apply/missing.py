@@ -1,7 +1,8 @@
-"""Decides when the server deletes what no file describes any more.
+"""Decides when the server deletes objects that are no longer in the configuration files.
 
-A file may be missing by mistake, so that alone is no order to delete data. What can be restored must have been missing
-for a while, and everything else is left to people. What is written again by a file, such as a policy, need not wait.
+A file may be missing by mistake, so its absence alone must not destroy data. An object that can be restored is deleted
+after a grace period, and one whose data would be lost is left to an operator. An object that a file can fully recreate,
+such as a policy, is deleted immediately.
 """
 
 from __future__ import annotations
@@ -19,32 +20,35 @@ from .plan import Change
 from .status import Kept
 
 _FOLDER: Final = "core/applied/"
-_SLACK: Final = 60.0  # seconds that a comparison or a restart may take
+_SLACK: Final = 60.0  # time allowed for a comparison or a restart
 
 
 class Missing:
-    """What a watched folder lacks. The store has since when, so that a restart or another node changes nothing."""
+    """Tracks the objects that are missing from a watched directory.
+
+    The time since each has been missing is stored, so that it survives a restart or a change of leader.
+    """
 
     def __init__(self, clock: Clock, config: ApplyConfig) -> None:
         self._clock = clock
         self._config = config
-        place = orjson.dumps([config.namespace.strip("/"), config.path])
-        self._key = _FOLDER + hashlib.sha256(place).hexdigest()
+        identity = orjson.dumps([config.namespace.strip("/"), config.path])
+        self._key = _FOLDER + hashlib.sha256(identity).hexdigest()
         self.kept: tuple[Kept, ...] = ()
-        """What is not deleted yet."""
+        """The deletions that have been deferred."""
 
     async def due(self, store: Store, deletions: Iterable[Change], doubt: str = "") -> list[Change]:
-        """Those of ``deletions`` that are to be made now. ``doubt`` is why files may be missing for a moment.
+        """Return the ``deletions`` that are due now. ``doubt`` is a reason why files may be temporarily missing.
 
-        If an object is not among them, its time begins again when it is missing once more. So call this after each
-        comparison, and without any deletions if the files cannot be read.
+        An object that is not in ``deletions`` has its grace period reset. So call this after every comparison, and with
+        no deletions if the files cannot be read.
         """
         now = self._clock.time()
         raw = await store.get(self._key)
-        noted: dict[str, Any] = orjson.loads(raw) if raw else {"checked": now, "since": {}}
-        longest = 2 * self._config.interval + _SLACK
-        is_old = not 0 <= now - noted["checked"] <= longest  # such as in a snapshot
-        due, since = self._sorted(list(deletions), {} if is_old else noted["since"], now, doubt)
+        state: dict[str, Any] = orjson.loads(raw) if raw else {"checked": now, "since": {}}
+        max_age = 2 * self._config.interval + _SLACK
+        is_stale = not 0 <= now - state["checked"] <= max_age  # for example, after restoring a snapshot
+        due, since = self._sorted(list(deletions), {} if is_stale else state["since"], now, doubt)
         if since or raw:
             await store.change({self._key: orjson.dumps({"checked": now, "since": since}) if since else None})
         return due
@@ -52,25 +56,27 @@ class Missing:
     def _sorted(
         self, deletions: list[Change], since: Mapping[str, float], now: float, doubt: str
     ) -> tuple[list[Change], dict[str, float]]:
-        """The deletions that are due, and since when the others have been waiting."""
-        most, wait = self._config.delete_at_most, self._config.delete_after
-        too_many = sum(each.loses != "data" for each in deletions) > most
+        """Return the deletions that are due and the start of each other one's grace period, and update ``deferred``."""
+        max_deletions, grace_period = self._config.delete_at_most, self._config.delete_after
+        too_many = sum(change.loses != "data" for change in deletions) > max_deletions
         due: list[Change] = []
         waiting: dict[str, float] = {}
-        kept: list[Kept] = []
-        for each in deletions:
-            begun = since.get(each.name, now)
-            if each.loses == "data":
-                kept.append(Kept(each.name, "its data could not be restored, so only you can delete it"))
+        deferred: list[Kept] = []
+        for change in deletions:
+            missing_since = since.get(change.name, now)
+            if change.loses == "data":
+                deferred.append(Kept(change.name, "its data could not be restored, so only you can delete it"))
             elif too_many:
-                kept.append(Kept(each.name, f"more than {most} objects are in no file, so only you can delete them"))
+                deferred.append(
+                    Kept(change.name, f"more than {max_deletions} objects are in no file, so only you can delete them")
+                )
             elif doubt:
-                kept.append(Kept(each.name, doubt))
-                waiting |= {each.name: begun} if each.name in since else {}
-            elif each.loses == "nothing" or now - begun >= wait:
-                due.append(each)
+                deferred.append(Kept(change.name, doubt))
+                waiting |= {change.name: missing_since} if change.name in since else {}
+            elif change.loses == "nothing" or now - missing_since >= grace_period:
+                due.append(change)
             else:
-                kept.append(Kept(each.name, "", begun + wait))
-                waiting[each.name] = begun
-        self.kept = tuple(kept)
+                deferred.append(Kept(change.name, "", missing_since + grace_period))
+                waiting[change.name] = missing_since
+        self.kept = tuple(deferred)
         return due, waiting

@@ -1,6 +1,6 @@
-"""How objects are read and written.
+"""Reads, compares and writes server objects.
 
-Most can be written as they are read (``Plain``). The other classes are for those where the API needs more than that.
+Most objects can be written in the form in which they are read (``Resource``). The subclasses handle the others.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from .entry import Data
 from .references import each_text
 
 _ABSENT: Final = (400, 404)
-"""How servers say that there is no such object."""
+"""The status codes with which servers report that an object does not exist."""
 
 _COMMAND: Final = "this is a command and not an object, since it cannot be read. Run it with: caveau write"
 
@@ -26,10 +26,13 @@ _OF_DEVICES: Final = ("type", "description", "options", "local")
 
 
 class Plain:
-    """An object at ``path``. The fields that are not written keep their values. ``place``: see ``request_for``."""
+    """An object at an API ``path``. Fields that are not written keep their values.
+
+    ``generic_path`` selects the special cases for its type of mount (see ``request_for``).
+    """
 
     exact: ClassVar[bool] = False
-    """Whether the server shows all that was written."""
+    """Whether a read returns everything that was written."""
 
     def __init__(self, api: Api, path: str, place: str = "") -> None:
         self.api = api
@@ -38,60 +41,70 @@ class Plain:
 
     @property
     def name(self) -> str:
-        """What users call the object."""
+        """The name by which users know the object."""
         return self.path
 
     @property
     def place(self) -> str:
-        """The path at which the object is deleted."""
+        """The API path at which the object is deleted."""
         return self.path
 
     async def loses(self, description: Description) -> Loss:
-        """What is gone if the object is deleted."""
+        """Return what is lost if the object is deleted."""
         return description.loses(self.place)
 
     async def read(self) -> Data | None:
-        """What the server has; None if there is no such object."""
+        """Return the object's data on the server, or None if it does not exist."""
         try:
-            found = await self.api.read(self.path)
+            data = await self.api.read(self.path)
         except Refused as error:
             if error.status in _ABSENT:
                 return None
             raise Refused(_COMMAND, error.status) if error.status == 405 else error from None
-        if found is not None:  # engines of databases show in a field what was written beside it
-            found = as_written(self._in_mount, {**(found.get("connection_details") or {}), **found})
-        return found
+        if data is not None:  # Database engines return top-level request fields inside connection_details.
+            data = as_written(self._in_mount, {**(data.get("connection_details") or {}), **data})
+        return data
 
-    def differing(self, fields: Mapping[str, Any], shown: Data) -> list[str]:
-        """The names of the fields that must be written."""
-        return [name for name, value in fields.items() if name not in shown or not _has(name, value, shown[name])]
+    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+        """Return the names of the fields whose values differ from the server's."""
+        return [name for name, value in fields.items() if name not in actual or not _has(name, value, actual[name])]
 
-    async def write(self, fields: Mapping[str, Any], shown: Data | None) -> None:
-        """Create the object, or change it where the server has ``shown``."""
-        await self.api.write(self.path, request_for(self._in_mount, {**self._kept(fields, shown), **fields}))
+    async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
+        """Create the object, or update it if ``actual``, its current data, is not None."""
+        await self.api.write(self.path, request_for(self._in_mount, {**self._kept(fields, actual), **fields}))
 
-    def _kept(self, fields: Mapping[str, Any], shown: Data | None) -> Data:
-        """What has to be written beside ``fields`` so that it stays as it is. Raises Refused if that is not known."""
-        answered = _of_place(_REPLACED, self._in_mount)
-        if shown is None or answered is None:
+    def _kept(self, fields: Mapping[str, Any], actual: Data | None) -> Data:
+        """Return the current values that must be sent with ``fields`` because a write replaces the whole object.
+
+        Raises ApiError if the write would remove a secret that the server does not return and no file declares.
+        """
+        read_only = _of_place(_REPLACED, self._in_mount)
+        if actual is None or read_only is None:
             return {}
-        for name in answered:
-            hidden = name.removesuffix("_set")  # the server only shows whether it has this
-            if hidden != name and shown.get(name) and hidden not in fields:
-                raise Refused(f"this would remove its {hidden}, which is in no file: add it there", 400)
-        decided = {
+        for name in read_only:
+            secret_field = name.removesuffix("_set")  # the server returns only whether the secret is set
+            if secret_field != name and actual.get(name) and secret_field not in fields:
+                raise Refused(f"this would remove its {secret_field}, which is in no file: add it there", 400)
+        invalidated = {
             other for name, others in _DECIDES.items() for other in others
-            if fields.get(name) and not same(fields[name], shown.get(name))
+            if fields.get(name) and not same(fields[name], actual.get(name))
         }  # fmt: skip
-        return {name: value for name, value in shown.items() if value is not None and name not in {*answered, *decided}}
+        return {
+            name: value
+            for name, value in actual.items()
+            if value is not None and name not in {*read_only, *invalidated}
+        }
 
-    def settled(self, noted: Iterable[str], fields: Mapping[str, Any], shown: Data) -> frozenset[str]:
-        """Passwords that must not be written again. ``noted``: fields whose value in the files is still the same. Since
-        then, users may have changed their password, and the server that of an account."""
+    def settled(self, unchanged: Iterable[str], fields: Mapping[str, Any], actual: Data) -> frozenset[str]:
+        """Return the password fields that must not be rewritten, because they may have been changed or rotated since.
+
+        ``unchanged`` are the fields whose value in the files is the same as at the last write. The result is empty if
+        the account that the password belongs to has changed.
+        """
         account = _of_place(_PASSWORDS, self._in_mount)
-        if account is None or (account in fields and not same(fields[account], shown.get(account))):
+        if account is None or (account in fields and not same(fields[account], actual.get(account))):
             return frozenset()
-        return frozenset(name for name in noted if name not in shown)
+        return frozenset(name for name in unchanged if name not in actual)
 
     async def delete(self) -> None:
         await self.api.delete(self.place)
@@ -101,18 +114,19 @@ class Entity(Plain):
     """An entity. Deleting it only makes its tokens invalid, so they are revoked first, together with their leases."""
 
     async def delete(self) -> None:
-        if (shown := await self.read()) is not None:
+        if (actual := await self.read()) is not None:
             try:
-                await self.api.write(f"identity/entity/id/{shown['id']}/sessions/revoke", {"all": True})
+                await self.api.write(f"identity/entity/id/{actual['id']}/sessions/revoke", {"all": True})
             except Refused as error:
-                # Vault and earlier releases lack the route, and a token that could delete entities there still can.
+                # Vault and earlier releases lack this route, and a token that could delete entities there must still be
+                # able to.
                 if not error.unsupported and error.status != 403:
                     raise
         await super().delete()
 
 
 class Beside(Plain):
-    """Settings that the server shows with their object: ``transit/keys/NAME/config``."""
+    """Settings that are read through their parent object, such as ``transit/keys/NAME/config``."""
 
     async def read(self) -> Data | None:
         return await self.api.read(self.path.rpartition("/")[0])
@@ -123,12 +137,12 @@ class Grants(Plain):
 
     exact = True
 
-    def differing(self, fields: Mapping[str, Any], shown: Data) -> list[str]:
-        return [] if fields.get("grants") == shown["grants"] else ["grants"]
+    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+        return [] if fields.get("grants") == actual["grants"] else ["grants"]
 
 
 class Secret(Plain):
-    """The fields of a secret, as in ``caveau kv put``. What is written replaces all of them."""
+    """A KV secret, addressed as in ``caveau kv put``. A write replaces all of its fields."""
 
     exact = True
 
@@ -136,103 +150,108 @@ class Secret(Plain):
         super().__init__(api, path)
         self._versions = version == 2
         self._mount = mount
-        self._version = 0  # the latest one that was read
+        self._version = 0  # the version last read, for check-and-set
 
     @property
     def place(self) -> str:
         return f"{self._mount}/data{self.path.removeprefix(self._mount)}" if self._versions else self.path
 
     async def read(self) -> Data | None:
-        found = await self.api.read(self.place)
-        if found is None or not self._versions:
-            return found
-        self._version = (found.get("metadata") or {}).get("version") or 0
-        data: Data | None = found.get("data")  # None if it is deleted
+        response = await self.api.read(self.place)
+        if response is None or not self._versions:
+            return response
+        self._version = (response.get("metadata") or {}).get("version") or 0
+        data: Data | None = response.get("data")  # None if this version is deleted
         return data
 
-    def differing(self, fields: Mapping[str, Any], shown: Data) -> list[str]:
-        return [name for name in sorted({*fields, *shown}) if name not in shown or fields.get(name, ...) != shown[name]]
+    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+        return [
+            name for name in sorted({*fields, *actual}) if name not in actual or fields.get(name, ...) != actual[name]
+        ]
 
-    async def write(self, fields: Mapping[str, Any], shown: Data | None) -> None:
-        """Raises Refused if somebody has changed the secret after it was read."""
+    async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
+        """Write the secret. In KV v2, raises ApiError if the secret has changed since it was read."""
         versioned = {"data": fields, "options": {"cas": self._version}}
         await self.api.write(self.place, versioned if self._versions else fields)
 
 
 class Mount(Plain):
-    """A secrets engine or an auth method, or an audit device."""
+    """A secrets engine, an auth method or an audit device."""
 
     _ALIASES: Final = {"kv-v2": ("kv", "2"), "kv-v1": ("kv", "1"), "generic": ("kv", "1")}
 
     async def loses(self, description: Description) -> Loss:
-        """A server with ``keep_deleted_for`` can restore mounts."""
+        """Return what is lost if the mount is disabled. A server with ``keep_deleted_for`` can restore its data."""
         if self.path.startswith("sys/audit/"):
             return await super().loses(description)
         point = self.path.removeprefix("sys/").removeprefix("mounts/")
         try:
-            shown = await self.api.read(f"sys/internal/ui/mounts/{point}") or {}
-        except Refused:  # who may see nothing in the mount is not told
+            actual = await self.api.read(f"sys/internal/ui/mounts/{point}") or {}
+        except Refused:  # denied if the token has no access to the mount
             return "data"
-        return "details" if shown.get("keep_deleted_for") else "data"
+        return "details" if actual.get("keep_deleted_for") else "data"
 
     async def read(self) -> Data | None:
         table, _, name = self.path.removeprefix("sys/").partition("/")
-        found: Data | None = (await self.api.read(f"sys/{table}") or {}).get(f"{name}/")
-        if found is not None and found.get("type") in ("kv", "generic"):  # which is an old name
+        mount: Data | None = (await self.api.read(f"sys/{table}") or {}).get(f"{name}/")
+        if mount is not None and mount.get("type") in ("kv", "generic"):  # "generic" is the old name of "kv"
             # "secrets enable kv" sets no version, which means 1
-            return {**found, "type": "kv", "options": {"version": "1", **(found.get("options") or {})}}
-        return found
+            return {**mount, "type": "kv", "options": {"version": "1", **(mount.get("options") or {})}}
+        return mount
 
     def _wanted(self, fields: Mapping[str, Any]) -> Data:
-        """``fields`` as the server shows them."""
-        wanted: Data = {"config": {}, "options": {}, **fields}
-        if kind := self._ALIASES.get(str(wanted.get("type"))):
-            wanted |= {"type": kind[0], "options": {"version": kind[1], **wanted["options"]}}
-        return wanted
+        """Return ``fields`` in the form in which the server returns them, with type aliases such as ``kv-v2``
+        resolved.
+        """
+        desired: Data = {"config": {}, "options": {}, **fields}
+        if kind := self._ALIASES.get(str(desired.get("type"))):
+            desired |= {"type": kind[0], "options": {"version": kind[1], **desired["options"]}}
+        return desired
 
-    def differing(self, fields: Mapping[str, Any], shown: Data) -> list[str]:
+    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         changed = []
         for name, value in self._wanted(fields).items():
-            before = shown.get(name)
-            if isinstance(value, Mapping):  # settings that are not named keep their values
-                changed += [name] * any(not same(each, (before or {}).get(key)) for key, each in value.items())
+            before = actual.get(name)
+            if isinstance(value, Mapping):  # undeclared settings keep their values
+                changed += [name] * any(not same(setting, (before or {}).get(key)) for key, setting in value.items())
             elif not same(value, before):
                 changed.append(name)
         return changed
 
-    async def write(self, fields: Mapping[str, Any], shown: Data | None) -> None:
-        if shown is None:
+    async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
+        """Enable the mount, tune it, or replace it if it is an audit device. Raises ApiError if its type differs."""
+        if actual is None:
             await self.api.write(self.path, fields)
-            if lockout := (fields.get("config") or {}).get("user_lockout_config"):  # Vault takes it only now
+            if lockout := (fields.get("config") or {}).get("user_lockout_config"):  # Vault accepts it only in a tune
                 await self._tune({"user_lockout_config": lockout})
-        elif "type" in (changed := self.differing(fields, shown)):
-            raise Refused(f"it has the type {shown.get('type')}. Remove it first, with its data", 400)
-        elif self.path.startswith("sys/audit/"):  # devices cannot be changed
+        elif "type" in (changed := self.differing(fields, actual)):
+            raise Refused(f"it has the type {actual.get('type')}. Remove it first, with its data", 400)
+        elif self.path.startswith("sys/audit/"):  # audit devices cannot be updated
             await self._replace(
-                {**fields, "options": {**(shown.get("options") or {}), **(fields.get("options") or {})}}, shown
+                {**fields, "options": {**(actual.get("options") or {}), **(fields.get("options") or {})}}, actual
             )
         else:
-            wanted = self._wanted(fields)
-            settings: Data = {name: wanted[name] for name in ("description", "options") if name in changed}
-            await self._tune({**wanted["config"], **settings})
+            desired = self._wanted(fields)
+            settings: Data = {name: desired[name] for name in ("description", "options") if name in changed}
+            await self._tune({**desired["config"], **settings})
 
-    async def _replace(self, fields: Data, shown: Data) -> None:
-        """Raises Refused if the server does not take ``fields``. Then it has the old device again."""
+    async def _replace(self, fields: Data, actual: Data) -> None:
+        """Recreate an audit device. If the server rejects ``fields``, restore the old device and raise ApiError."""
         await self.api.delete(self.path)
         try:
             await self.api.write(self.path, fields)
         except Refused:
-            await self.api.write(self.path, {name: shown[name] for name in _OF_DEVICES if name in shown})
+            await self.api.write(self.path, {name: actual[name] for name in _OF_DEVICES if name in actual})
             raise
 
     async def _tune(self, settings: Data) -> None:
-        if lockout := settings.get("user_lockout_config"):  # which is shown by other names than it is written
-            settings["user_lockout_config"] = {name.removeprefix("user_"): each for name, each in lockout.items()}
+        if lockout := settings.get("user_lockout_config"):  # its fields are read with a "user_" prefix, written without
+            settings["user_lockout_config"] = {name.removeprefix("user_"): value for name, value in lockout.items()}
         await self.api.write(f"{self.path}/tune", settings)
 
 
 class Numbered(Plain):
-    """An object that gets its id from the server, and is known by some of its fields."""
+    """An object whose ID is generated by the server, and which files identify by some of its fields."""
 
     FOLDERS: Final = {
         "identity/entity-alias": ("identity/entity-alias/id", ("name", "mount_accessor")),
@@ -242,18 +261,21 @@ class Numbered(Plain):
         "identity/mfa/method/pingid": ("identity/mfa/method/pingid", ("method_name",)),
         "identity/mfa/method/totp": ("identity/mfa/method/totp", ("method_name",)),
     }
-    """Where objects are created: where they are listed, and the fields that tell one from another."""
+    """For each creation path, the path that lists the objects and the fields that identify one."""
 
     def __init__(self, api: Api, path: str, fields: Mapping[str, Any], ids: Mapping[str, Data]) -> None:
         super().__init__(api, path, path)
         self._folder, self._keys = self.FOLDERS[path]
         self.known = {name: fields[name] for name in self._keys if name in fields}
-        """The fields that tell the object from others."""
+        """The fields that identify the object."""
         self._id = next((id for id, info in ids.items() if self._is(info)), "")
 
     def _is(self, info: Mapping[str, Any]) -> bool:
-        known = self.known.items()
-        return bool(known) and all(str(info.get(name, info.get("name"))) == str(value) for name, value in known)
+        """Return whether the key info of a listed object matches the identifying fields."""
+        identifying = self.known.items()
+        return bool(identifying) and all(
+            str(info.get(name, info.get("name"))) == str(value) for name, value in identifying
+        )
 
     @property
     def name(self) -> str:
@@ -265,27 +287,27 @@ class Numbered(Plain):
 
     @classmethod
     def named(cls, path: str, fields: Mapping[str, Any]) -> str:
-        """What users call the object that is created at ``path`` with ``fields``."""
+        """Return the display name of the object that is created at ``path`` with ``fields``."""
         return f"{path} {fields.get(cls.FOLDERS[path][1][0])}" if path in cls.FOLDERS else path
 
     async def read(self) -> Data | None:
-        found = await self.api.read(self.place) if self._id else None
-        return found and {**found, **{name: found.get(name, found.get("name")) for name in self._keys}}
+        data = await self.api.read(self.place) if self._id else None
+        return data and {**data, **{name: data.get(name, data.get("name")) for name in self._keys}}
 
-    async def write(self, fields: Mapping[str, Any], shown: Data | None) -> None:
-        answer = await self.api.write(self.place if self._id else self.path, {**self._kept(fields, shown), **fields})
-        self._id = self._id or str(answer.get("id") or answer.get("method_id") or "")
+    async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
+        response = await self.api.write(self.place if self._id else self.path, {**self._kept(fields, actual), **fields})
+        self._id = self._id or str(response.get("id") or response.get("method_id") or "")
 
 
 class Once(Plain):
-    """Something that is made only once, such as the key of an authority. ``makes`` is the path where it then is."""
+    """An object that is created once and never updated, such as a CA's key. It is then readable at ``read_path``."""
 
     MADE: Final = {
         "pki": {
             "root/generate/internal": "issuer/{issuer_name}",
             "root/generate/exported": "issuer/{issuer_name}",
             "root/generate/kms": "issuer/{issuer_name}",
-            "config/ca": "issuer/default",  # which imports an authority
+            "config/ca": "issuer/default",  # imports a CA
         },
         "ssh": {"config/ca": "config/ca"},
     }
@@ -298,49 +320,56 @@ class Once(Plain):
         try:
             return await self.api.read(self._makes)
         except Refused as error:
-            if error.status in (*_ABSENT, 500):  # Vault's, of an issuer
+            if error.status in (*_ABSENT, 500):  # Vault returns 500 for a missing issuer
                 return None
             raise
 
-    def differing(self, fields: Mapping[str, Any], shown: Data) -> list[str]:
+    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         return []
 
 
-def _has(name: str, wanted: Any, shown: Any) -> bool:
-    if same(wanted, shown):
+def _has(name: str, desired: Any, actual: Any) -> bool:
+    """Return whether a field already has the desired value. Policy names are compared in lower case."""
+    if same(desired, actual):
         return True
-    return name.endswith("policies") and same(each_text(wanted, str.lower), shown)  # which servers convert, too
+    return name.endswith("policies") and same(each_text(desired, str.lower), actual)  # servers lowercase them
 
 
 Fields = Mapping[str, Any]
 T = TypeVar("T")
 
 
-def request_for(place: str, fields: Fields) -> Data:
-    """The body that writes ``fields``. ``place`` is the path in a mount that is named after its type, such as
-    ``rabbitmq/roles/shop`` and ``auth/radius/config``."""
-    return (_of_place(_CONVERTED, place) or dict)(fields)
+def request_for(generic_path: str, fields: Fields) -> Data:
+    """Return the request body that writes ``fields``.
+
+    ``generic_path`` is the object's path with the mount's type as the mount point, such as ``rabbitmq/roles/shop`` or
+    ``auth/radius/config``.
+    """
+    return (_of_place(_CONVERTED, generic_path) or dict)(fields)
 
 
-def as_written(place: str, shown: Data) -> Data:
-    """What a server shows, with the names and units in which it is written. ``place``: see ``request_for``."""
-    return (_of_place(_SHOWN, place) or dict)(shown)
+def as_written(generic_path: str, actual: Data) -> Data:
+    """Convert a read response to the field names and units of a write. See ``request_for`` for ``generic_path``."""
+    return (_of_place(_SHOWN, generic_path) or dict)(actual)
 
 
-def _of_place(table: Mapping[str, T], place: str) -> T | None:
-    """What a table has for ``place``, whose last part can be the name of an object."""
-    return table.get(place, table.get(f"{place.rpartition('/')[0]}/{{}}"))
+def _of_place(table: Mapping[str, T], generic_path: str) -> T | None:
+    """Return the table's value for ``generic_path``, whose last segment may be an object name, or None."""
+    return table.get(generic_path, table.get(f"{generic_path.rpartition('/')[0]}/{{}}"))
 
 
 def _unless_empty(*names: str) -> Callable[[Fields], Data]:
+    """Return a converter that drops the fields ``names`` if they are empty."""
     return lambda fields: {name: value for name, value in fields.items() if value or name not in names}
 
 
 def _with(convert: Callable[[Any], Any], *names: str) -> Callable[[Fields], Data]:
+    """Return a converter that applies ``convert`` to the fields ``names``."""
     return lambda fields: {name: convert(value) if name in names else value for name, value in fields.items()}
 
 
 def _labels(value: Any) -> Any:
+    """Convert a mapping of labels to a list of ``name:value`` strings."""
     return [f"{name}:{label}" for name, label in value.items()] if isinstance(value, Mapping) else value
 
 
@@ -348,11 +377,13 @@ def _joined(value: Any) -> Any:
     return value if isinstance(value, str) else ",".join(value or ())
 
 
-def _statements(shown: Fields) -> Data:
-    return {**shown, "root_rotation_statements": shown.get("root_credentials_rotate_statements")}
+def _statements(actual: Fields) -> Data:
+    """Add a database's root rotation statements under the name with which they are written."""
+    return {**actual, "root_rotation_statements": actual.get("root_credentials_rotate_statements")}
 
 
 def _json(value: Any) -> Any:
+    """Encode a value as JSON unless it is already a string. An empty value becomes an empty string."""
     return value if isinstance(value, str) else json.dumps(value) if value else ""
 
 
@@ -363,7 +394,7 @@ _CONVERTED: Final[dict[str, Callable[[Fields], Data]]] = {
     "auth/gcp/role/{}": _with(_labels, "bound_labels"),
     "auth/radius/config": _with(_joined, "unregistered_user_policies"),
 }
-"""With ``{}`` for the name of an object."""
+"""Converters for request bodies, by generic path. ``{}`` stands for an object name."""
 _SHOWN: Final[dict[str, Callable[[Fields], Data]]] = {
     "auth/azure/config": _with(lambda nanoseconds: nanoseconds // 10**9, "max_retry_delay", "retry_delay"),
     "database/config/{}": _statements,
@@ -378,8 +409,9 @@ _PASSWORDS: Final = {
     "gcp/config": "",
     "ldap/config": "binddn",
 }
-"""Objects whose password changes without the files, with the field that says whose it is. They keep one that is not
-written."""
+"""Objects whose password can change outside the files, with the field that names the account. They keep their password
+if a write omits it.
+"""
 _REPLACED: Final[dict[str, tuple[str, ...]]] = {
     "auth/jwt/config": ("status",),
     "auth/kubernetes/config": ("token_reviewer_jwt_set",),
@@ -395,8 +427,9 @@ _REPLACED: Final[dict[str, tuple[str, ...]]] = {
     "system/quotas/lease-count/{}": ("counter", "name", "type"),
     "system/quotas/rate-limit/{}": ("name", "type"),
 }
-"""Objects that a request replaces, so that fields which it lacks would be reset, such as limits of a role. With the
-names that the server shows, but does not take."""
+"""Objects that a write replaces entirely, so that omitted fields, such as a role's limits, would be reset. The values
+are the fields that the server returns but does not accept.
+"""
 _KEYS_OF_ISSUER: Final = ("jwks_pairs", "jwks_url", "jwt_validation_pubkeys", "oidc_discovery_url")
 _DECIDES: Final = {
     "key_type": ("key_bits", "signature_bits"),
@@ -405,4 +438,4 @@ _DECIDES: Final = {
     "ttl": ("expiration",),
     **{name: tuple(other for other in _KEYS_OF_ISSUER if other != name) for name in _KEYS_OF_ISSUER},
 }
-"""Fields that do not stay as they are if another one changes."""
+"""For each field, the other fields whose old values must not be sent again if it changes."""

@@ -1,4 +1,4 @@
-"""Requests of the server to itself. Like all others, they need a token, and the audit log has them."""
+"""Requests from the server to itself. Like all requests, they need a token and are recorded in the audit log."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ _RETRIES: Final = 60
 
 
 class OwnApi(Api):
-    """The server in this process, in one of its namespaces."""
+    """An ``Api`` for one namespace of the server in this process."""
 
     def __init__(self, handle: Callable[[Incoming], Awaitable[Response]], token: str, namespace: str = "") -> None:
-        """``handle``: that of ``Core``."""
+        """Create a client that sends its requests to ``handle``, which is ``Core.handle``."""
         self._handle = handle
         self._token = token
         self._namespace = namespace
@@ -34,9 +34,9 @@ class OwnApi(Api):
         return await self._ask("read", path, {})
 
     async def list(self, path: str) -> Mapping[str, Any]:
-        found = await self._ask("list", f"{path}/", {}) or {}
-        infos = found.get("key_info") or {}
-        return {key: infos.get(key) or {} for key in found.get("keys") or ()}
+        data = await self._ask("list", f"{path}/", {}) or {}
+        infos = data.get("key_info") or {}
+        return {key: infos.get(key) or {} for key in data.get("keys") or ()}
 
     async def write(self, path: str, data: Mapping[str, Any]) -> dict[str, Any]:
         return await self._ask("update", path, data) or {}
@@ -48,7 +48,7 @@ class OwnApi(Api):
         return await self._ask("read", "sys/internal/specs/openapi", {}) or {}
 
     async def _ask(self, op: str, path: str, data: Mapping[str, Any]) -> dict[str, Any] | None:
-        """The data of the answer, as clients get it; None if there is nothing. Waits for rate limits."""
+        """Send a request and return its response data, or None. A rate-limited request is retried every second."""
         for _ in range(_RETRIES):
             try:
                 return await self._asked(op, path, data)
@@ -59,17 +59,18 @@ class OwnApi(Api):
         return await self._asked(op, path, data)
 
     async def _asked(self, op: str, path: str, data: Mapping[str, Any]) -> dict[str, Any] | None:
-        incoming = Incoming(
+        """Send a request once, and return its data as an HTTP client would decode it, or None. Raises ApiError."""
+        request = Incoming(
             new_request_id(), op, path, token=self._token, data=data, remote_address="127.0.0.1",
             namespace=self._namespace,
         )  # fmt: skip
         try:
-            response = await self._handle(incoming)
+            response = await self._handle(request)
         except CaveauError as error:
             if op not in ("read", "list") or not isinstance(error, NotFound | UnsupportedPath):
                 raise Refused("; ".join(error.messages), error.status) from None
             response = Response(error.data)  # such as the metadata of a deleted secret
         for warning in response.warnings if op in ("update", "delete") else ():
             _log.warning("%s: %s", path, warning)
-        found: dict[str, Any] | None = None if response.data is None else orjson.loads(dumps(response.data))
-        return found
+        response_data: dict[str, Any] | None = None if response.data is None else orjson.loads(dumps(response.data))
+        return response_data

@@ -1,4 +1,4 @@
-"""Finds what exists below the paths that a folder owns, and is in none of its files."""
+"""Finds objects that exist below the paths in ``owns`` but are not declared in any file."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .present import Present
 _NAMESPACES: Final = "sys/namespaces"
 _TABLES: Final = ("sys/mounts", "sys/auth", "sys/audit")
 OWN_TYPES: Final = ("system", "identity", "cubbyhole", "token", "agent_registry")
-"""Types of mounts that servers have by themselves. The last one is Vault's, and only its Enterprise edition uses it."""
+"""The types of built-in mounts. The last one is Vault's, and only its Enterprise edition uses it."""
 ALWAYS_THERE: Final = frozenset({
     "sys/policies/acl/default", "sys/policies/acl/root", "identity/oidc/key/default", "identity/oidc/provider/default",
     "identity/oidc/assignment/allow_all",
@@ -25,60 +25,60 @@ _NEW: Final[Mapping[str, Mapping[str, Any]]] = {
     },
     "identity/oidc/provider/default": {"allowed_client_ids": ["*"], "scopes_supported": []},
 }  # fmt: skip
-"""Those of them that can be changed, as a new server has them."""
+"""The default state of those built-in objects that can be changed."""
 
 
-def as_new(path: str, shown: Mapping[str, Any]) -> bool:
-    """Whether every new server has the object at ``path`` as it is ``shown``."""
-    return path in ALWAYS_THERE and all(same(value, shown.get(name)) for name, value in _NEW.get(path, {}).items())
+def as_new(path: str, actual: Mapping[str, Any]) -> bool:
+    """Return whether the object at ``path`` is built in and ``actual`` is its state on a new server."""
+    return path in ALWAYS_THERE and all(same(value, actual.get(name)) for name, value in _NEW.get(path, {}).items())
 
 
-async def surplus(present: Present, owned: Iterable[str], described: Collection[str]) -> list[Plain]:
-    """The objects below ``owned`` whose names are not in ``described``."""
-    found = {each.name: each for path in owned async for each in objects(present, path)}
-    otherwise = {name.lower() for name in described if name not in found}  # some servers show names in lower case
+async def surplus(server: Present, owned: Iterable[str], declared: Collection[str]) -> list[Plain]:
+    """Return the objects below the ``owned`` paths whose names are not in ``declared``."""
+    existing = {resource.name: resource for path in owned async for resource in objects(server, path)}
+    lowercased = {name.lower() for name in declared if name not in existing}  # some servers lowercase names
     return [
-        each
-        for name, each in found.items()
-        if name not in described and name.lower() not in otherwise and name not in ALWAYS_THERE
-        if not each.exact or await each.read() is not None
+        resource
+        for name, resource in existing.items()
+        if name not in declared and name.lower() not in lowercased and name not in ALWAYS_THERE
+        if not resource.exact or await resource.read() is not None
     ]
 
 
-async def objects(present: Present, path: str) -> AsyncIterator[Plain]:
-    """All objects below ``path``, which is a mount or a folder in one."""
+async def objects(server: Present, path: str) -> AsyncIterator[Plain]:
+    """Yield all objects below ``path``, which is a mount or a folder in one."""
     if path in _TABLES:
-        for name, mount in (await present.api.read(path) or {}).items():
+        for name, mount in (await server.api.read(path) or {}).items():
             if mount["type"].removeprefix("ns_") not in OWN_TYPES:
-                yield await present.object(f"{path}/{name.strip('/')}", {})
+                yield await server.object(f"{path}/{name.strip('/')}", {})
         return
     if path in Numbered.FOLDERS:
-        for info in (await present.api.list(Numbered.FOLDERS[path][0])).values():
-            yield await present.object(path, {"method_name": info.get("name"), **info})
+        for info in (await server.api.list(Numbered.FOLDERS[path][0])).values():
+            yield await server.object(path, {"method_name": info.get("name"), **info})
         return
-    point, kind = present.mount(path)
+    point, kind = server.mount(path)
     if kind in ("kv-v1", "kv-v2"):
         folder = f"{point}/metadata{path[len(point) :]}" if kind == "kv-v2" else path
-        async for name in names(present.api, folder):
-            found = await present.object(f"{path}/{name}", {})
-            if not isinstance(found, Secret):  # its name is that of a path of the API, such as config
-                found = await present.object(f"{point}/data{found.path[len(point) :]}", {})
-            yield found
+        async for name in names(server.api, folder):
+            resource = await server.object(f"{path}/{name}", {})
+            if not isinstance(resource, Secret):  # its name collides with an API path, such as config
+                resource = await server.object(f"{point}/data{resource.path[len(point) :]}", {})
+            yield resource
         return
-    described = (await present.description()).folders(point)
-    folders = [folder for folder in described if f"{folder}/".startswith(f"{path}/")]
+    mount_folders = (await server.description()).folders(point)
+    folders = [folder for folder in mount_folders if f"{folder}/".startswith(f"{path}/")]
     for folder in folders if folders or path == point else [path]:
-        async for name in names(present.api, folder):
-            yield await present.object(f"{folder}/{name}", {})
+        async for name in names(server.api, folder):
+            yield await server.object(f"{folder}/{name}", {})
 
 
-async def names(api: Api, folder: str, below: str = "") -> AsyncIterator[str]:
-    """The names in a folder, and in those below it."""
-    for name in await api.list(f"{folder}/{below}".rstrip("/")):
-        if folder == _NAMESPACES:  # a name ends in a slash there, but is no folder of this one
+async def names(api: Api, folder: str, subfolder: str = "") -> AsyncIterator[str]:
+    """Yield the names in a folder and, recursively, in its subfolders."""
+    for name in await api.list(f"{folder}/{subfolder}".rstrip("/")):
+        if folder == _NAMESPACES:  # namespace names end in a slash, but are not subfolders
             yield name.rstrip("/")
         elif name.endswith("/"):
-            async for each in names(api, folder, below + name):
-                yield each
+            async for nested in names(api, folder, subfolder + name):
+                yield nested
         else:
-            yield below + name
+            yield subfolder + name

@@ -1,4 +1,4 @@
-"""Runs the tests in the files: who may do what, with the policies as they will be."""
+"""Runs the permission tests in the configuration files against the policies as they will be after applying."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ _EXPECTED: Final = {"can": True, "cannot": False}
 _FORM: Final = "a test has the form ann: {can: {read: shop/db}, cannot: {delete: [shop/db, shop/web]}}"
 
 
-async def check_files(folder: Folder) -> int:
-    """Run the tests without a server. The same as ``Permissions.check``."""
-    present = Present(Api(), folder.variables)
-    for entry in folder.entries:
-        present.expect(entry)
-    return await Permissions(present, folder).check()
+async def check_files(config: Folder) -> int:
+    """Run the permission tests without a server, and return their number. See ``PermissionTests.check``."""
+    server = Present(Api(), config.variables)
+    for entry in config.entries:
+        server.expect(entry)
+    return await Permissions(server, config).check()
 
 
 class Permissions:
-    """``present`` must know the mounts that the files describe."""
+    """The permission tests of a configuration. ``server`` must already include the mounts that the files declare."""
 
     def __init__(self, present: Present, folder: Folder) -> None:
         self._present = present
@@ -48,64 +48,66 @@ class Permissions:
         self._policies: dict[str, Policy | None] = {}
 
     async def check(self) -> int:
-        """Run the tests, and return their number. Raises FolderError with all that failed."""
-        outcomes = [each for test in self._folder.tests async for each in self._failures(test)]
+        """Run the tests, and return their number. Raises ConfigFilesError with a list of all failures."""
+        outcomes = [outcome for test in self._folder.tests async for outcome in self._failures(test)]
         if any(outcomes):
             raise FolderError("\n".join(filter(None, outcomes)))
         return len(outcomes)
 
     async def _failures(self, test: Entry) -> AsyncIterator[str]:
-        """For each permission, why it is not as the test says, or nothing."""
+        """Yield a failure message for each assertion of a test, or an empty string if it passes."""
         subject = self._subjects.find(test)
         policies = [await self._policy(name) for name in subject.policies]
         for name, policy in zip(subject.policies, policies, strict=True):
             if policy is None:
                 yield f"{test.origin}: {test.path} has the policy {name}, which does not exist"
         try:
-            acl = ACL([each for each in policies if each is not None], subject.identity, now=time.time())
+            acl = ACL([policy for policy in policies if policy is not None], subject.identity, now=time.time())
         except CaveauError as error:
             raise FolderError(f"{test.origin}: {test.path}: {error}") from None
         acl = with_grants(acl, subject.identity, self._router)
         for expected, operation, path in _permissions(test):
             decision = acl.allow(operation, self._present.api_path(operation, path))
             verb = "can" if decision.allowed else "cannot"
-            why = self._grounds(decision) or f"no rule of {', '.join(subject.policies)} is about it"
-            failure = f"{test.origin}: {test.path} {verb} {operation} {path}: {why}"
+            reason = self._grounds(decision) or f"no rule of {', '.join(subject.policies)} is about it"
+            failure = f"{test.origin}: {test.path} {verb} {operation} {path}: {reason}"
             yield "" if decision.allowed == expected else failure
 
     def _grounds(self, decision: Decision) -> str:
-        """The rule behind a decision; empty if there is none."""
+        """Describe the policy rule that caused a decision, or return an empty string if no rule matched."""
         policies = ", ".join(f"{name}{self._origin(name)}" for name in decision.policies)
         verb = "grants" if decision.allowed else "does not grant"
         return f'the rule "{decision.path or "*"}" of {policies} {verb} it' if policies else ""
 
     def _origin(self, policy: str) -> str:
-        found = self._origins.get(f"{_POLICIES}/{policy}")
-        return f" ({found})" if found else ""
+        """Return the file and line that declare a policy, in parentheses, or an empty string."""
+        origin = self._origins.get(f"{_POLICIES}/{policy}")
+        return f" ({origin})" if origin else ""
 
     async def _policy(self, name: str) -> Policy | None:
-        """The policy as it will be; None if there is none."""
+        """Return a policy as it will be after applying, or None if it will not exist. The result is cached."""
         if name not in self._policies:
             self._policies[name] = await self._read(name.lower())
         return self._policies[name]
 
     async def _read(self, name: str) -> Policy | None:
+        """Parse a policy from the files or, unless the files own all policies, from the server."""
         path = f"{_POLICIES}/{name}"
-        described = self._described.get(path)
+        declared = self._described.get(path)
         if name == "root":
             return Policy("root", ())
-        if described is None and _POLICIES not in self._folder.owned:
-            described = await self._present.api.read(path)
-        if described is None:
+        if declared is None and _POLICIES not in self._folder.owned:
+            declared = await self._present.api.read(path)
+        if declared is None:
             return parse_policy(name, builtin.DEFAULT) if name == "default" else None
         try:
-            return parse_policy(name, str(described.get("policy") or ""))
+            return parse_policy(name, str(declared.get("policy") or ""))
         except CaveauError as error:
             raise FolderError(f"{path}{self._origin(name)}: {error}") from None
 
 
 def _kv_router(mounts: Mapping[str, str]) -> Router:
-    """Return a router with the KV mounts, for grants. The path of each mount stands for its UUID."""
+    """Return a router with the KV mounts, to evaluate grants. The path of each mount serves as its UUID."""
     router = Router()
     for path, kind in mounts.items():
         if kind in ("kv-v1", "kv-v2"):
@@ -115,7 +117,7 @@ def _kv_router(mounts: Mapping[str, str]) -> Router:
 
 
 def _permissions(test: Entry) -> Iterator[tuple[bool, str, str]]:
-    """Whether each operation on each path should be allowed."""
+    """Yield the assertions of a test: whether the operation should be allowed, the operation, and the path."""
     for word, operations in test.fields.items():
         if word not in _EXPECTED or not isinstance(operations, dict):
             raise FolderError(f"{test.origin}: {_FORM}")
@@ -135,14 +137,18 @@ _GROUPS: Final = "identity/group/name/"
 
 @dataclass(frozen=True, slots=True)
 class Subject:
+    """The policies and the identity that a permission test is evaluated for."""
+
     policies: tuple[str, ...]
     identity: Profile | None = None
 
 
 class Subjects:
-    """Whom a test means, as far as the files tell: policies, and the identity that templates in their rules refer to.
-    Ids do not exist before the files are applied, so references to them stand for themselves. ``objects`` has the
-    fields of all that the files describe, by their paths."""
+    """Resolves the subject of a test from the files: its policies, and the identity that policy templates refer to.
+
+    IDs do not exist until the files are applied, so references to them are replaced with placeholders. ``objects``
+    holds the fields of every declared object, by path.
+    """
 
     def __init__(self, folder: Folder, router: Router) -> None:
         def value(name: str) -> Any:
@@ -154,7 +160,10 @@ class Subjects:
         self._aliases = [fields for path, fields in filled if path == "identity/entity-alias"]
 
     def find(self, test: Entry) -> Subject:
-        """``test.path`` is the path of a user, role, entity or group, or has names of policies. Raises FolderError."""
+        """Return the subject of a test. ``test.path`` is a user, role, entity or group, or a list of policy names.
+
+        Raises ConfigFilesError if the path is not declared or is none of these.
+        """
         if not is_object(test.path):
             return Subject(tuple(_names(test.path)))
         fields = self.objects.get(test.path)
@@ -165,30 +174,36 @@ class Subjects:
         login = _LOGIN.fullmatch(test.path)
         if login is None:
             raise FolderError(f"{test.origin}: {test.path} is neither a user nor a role, an entity or a group")
-        own = _names(fields.get("token_policies") or fields.get("policies") or fields.get("value") or ())
-        policies = (*own, *(() if fields.get("token_no_default_policy") else ("default",)))
+        token_policies = _names(fields.get("token_policies") or fields.get("policies") or fields.get("value") or ())
+        policies = (*token_policies, *(() if fields.get("token_no_default_policy") else ("default",)))
         accessor, name = _id(f"sys/{login[1]}.accessor"), login[3]
         alias = Alias("", name, accessor, 0, 0, {"username": name, "role_name": name, "role": name})
-        for each in self._aliases:
-            if (each.get("name"), each.get("mount_accessor")) == (name, accessor):
-                path = next((path for path in self.objects if _id(f"{path}.id") == each.get("canonical_id")), "")
+        for declared_alias in self._aliases:
+            if (declared_alias.get("name"), declared_alias.get("mount_accessor")) == (name, accessor):
+                path = next(
+                    (path for path in self.objects if _id(f"{path}.id") == declared_alias.get("canonical_id")), ""
+                )
                 return self._known(path, policies, alias)
         return Subject(policies, Profile.of(Entity("", "", 0, 0, aliases=(alias,)), {}, ()))
 
     def _known(self, path: str, policies: Iterable[str], *aliases: Alias) -> Subject:
-        """An entity or a group with the policies of all its groups."""
+        """Return the subject for an entity or group, including the policies and grants of all its groups."""
         fields = self.objects.get(path, {})
-        groups = {each: self.objects[each] for each in self._groups(_id(f"{path}.id"))}
+        groups = {group_path: self.objects[group_path] for group_path in self._groups(_id(f"{path}.id"))}
         names = [*policies, *_names(fields.get("policies") or ())]
         names += [name for group in groups.values() for name in _names(group.get("policies") or ())]
         entity = Entity(_id(f"{path}.id"), path.rpartition("/")[2], 0, 0, fields.get("metadata") or {}, aliases=aliases)
-        known = {
-            each: Group(_id(f"{each}.id"), each.removeprefix(_GROUPS), 0, 0, metadata=group.get("metadata") or {})
-            for each, group in groups.items()
+        identity_groups = {
+            group_path: Group(
+                _id(f"{group_path}.id"), group_path.removeprefix(_GROUPS), 0, 0, metadata=group.get("metadata") or {}
+            )
+            for group_path, group in groups.items()
         }
         entity = replace(entity, grants=self._grants(path))
-        known = {each: replace(group, grants=self._grants(each)) for each, group in known.items()}
-        return Subject(tuple(dict.fromkeys(names)), Profile.of(entity, known, ()))
+        identity_groups = {
+            group_path: replace(group, grants=self._grants(group_path)) for group_path, group in identity_groups.items()
+        }
+        return Subject(tuple(dict.fromkeys(names)), Profile.of(entity, identity_groups, ()))
 
     def _grants(self, holder: str) -> tuple[KvGrant, ...]:
         """Return the grants that the files give to the entity or group at this path."""
@@ -199,6 +214,7 @@ class Subjects:
         return tuple(KvGrant(match[0].entry.uuid, match[1], level) for match, level in matches if match)
 
     def _groups(self, member: str, seen: frozenset[str] = frozenset()) -> Iterator[str]:
+        """Yield the paths of the declared groups that contain ``member``, directly or through other groups."""
         for path, fields in self.objects.items():
             if path.startswith(_GROUPS) and path not in seen and member in _members(fields):
                 yield path
@@ -206,16 +222,17 @@ class Subjects:
 
 
 def _members(group: Mapping[str, Any]) -> list[str]:
+    """Return the IDs of a group's member entities and member groups."""
     return [id for name in ("member_entity_ids", "member_group_ids") for id in _names(group.get(name) or ())]
 
 
 def _id(name: str) -> str:
-    """What stands for a reference, in a form that can be part of a template."""
+    """Return a placeholder ID for a reference, in a form that is valid in a policy template."""
     return re.sub(r"\W", "_", name)
 
 
 def _names(value: Any) -> list[str]:
-    """The names in a list, or in a text with commas."""
+    """Return the names in a list or a comma-separated string."""
     if isinstance(value, str):
         return [name.strip() for name in value.split(",") if name.strip()]
-    return [name for each in value for name in _names(each)]
+    return [name for item in value for name in _names(item)]

@@ -1,4 +1,4 @@
-"""Finds what has to change on a server, and in which order, so that it has what the files describe."""
+"""Computes the changes that reconcile a server with the configuration files, and the order in which to make them."""
 
 from __future__ import annotations
 
@@ -26,19 +26,23 @@ Action = Literal["create", "update", "delete"]
 
 @dataclass(slots=True)
 class Change:
+    """A planned creation, update or deletion of one object."""
+
     action: Action
     name: str
-    fields: tuple[str, ...] = ()  # the names of those that change
+    fields: tuple[str, ...] = ()  # the names of the fields that change
     entry: Entry | None = None
     found: tuple[Plain, Data, Data | None] | None = field(default=None, repr=False)
-    """The object, the values of its fields, and what the server shows of it. None if they are not known before other
-    objects exist."""
+    """The object, its desired field values, and its data on the server. None if they cannot be determined until other
+    objects exist.
+    """
     loses: Loss = "nothing"  # what a deletion destroys
-    settled: frozenset[str] = frozenset()  # see Plain.settled
+    settled: frozenset[str] = frozenset()  # see Resource.passwords_to_skip
 
     def shown(self) -> dict[str, Any]:
-        shown: dict[str, Any] = {"action": self.action, "name": self.name, "fields": list(self.fields)}
-        return shown | {"loses": self.loses} if self.action == "delete" else shown
+        """Return the change as a JSON-serializable dictionary, without field values."""
+        summary: dict[str, Any] = {"action": self.action, "name": self.name, "fields": list(self.fields)}
+        return summary | {"loses": self.loses} if self.action == "delete" else summary
 
 
 @dataclass(slots=True)
@@ -55,13 +59,15 @@ class Problem:
 
 @dataclass(slots=True)
 class Plan:
+    """The changes to make, the objects that could not be compared, and the number of unchanged objects."""
+
     changes: list[Change]
     problems: list[Problem]
     unchanged: int = 0
 
 
 class Planner:
-    """Compares a folder with a server. Raises FolderError if objects refer to each other in a circle."""
+    """Compares a configuration with a server. Raises ConfigFilesError if objects have circular references."""
 
     def __init__(self, api: Api, folder: Folder) -> None:
         self.stages = stages(folder.entries)
@@ -73,25 +79,30 @@ class Planner:
         self._names: set[str] = set()
 
     async def plan(self) -> Plan:
-        """Raises Refused if the server cannot be read at all, and FolderError if the files fail their own tests."""
+        """Run the permission tests, compare all objects with the server, and return the plan.
+
+        Raises ApiError if the server cannot be read at all, and ConfigFilesError if a permission test fails.
+        """
         await self.present.refresh()
         for entry in self._folder.entries:
             self.present.expect(entry)
         if self._folder.tests:
             await Permissions(self.present, self._folder).check()
         self._problems = []
-        read = await asyncio.gather(*map(self._compared, self._folder.entries))
-        changes = await self._differing([each for each in read if each is not None])
-        same = len(self._folder.entries) - len(changes) - len(self._problems)
+        results = await asyncio.gather(*map(self._compared, self._folder.entries))
+        changes = await self._differing([change for change in results if change is not None])
+        unchanged = len(self._folder.entries) - len(changes) - len(self._problems)
         self._problems += [Problem(name, "", LEFT_OUT) for name in self._folder.outside]
         if self._folder.owned and not self._problems:
-            for each in await surplus(self.present, self._folder.owned, self._names):
-                loses = await each.loses(await self.present.description())
-                changes.append(Change("delete", each.name, found=(each, {}, {}), loses=loses))
-        return Plan(changes, self._problems, same)
+            for resource in await surplus(self.present, self._folder.owned, self._names):
+                loses = await resource.loses(await self.present.description())
+                changes.append(Change("delete", resource.name, found=(resource, {}, {}), loses=loses))
+        return Plan(changes, self._problems, unchanged)
 
     async def _compared(self, entry: Entry) -> Change | None:
-        """How the object differs. None if it does not, or cannot be read."""
+        """Return the change for an entry. Return None if it is unchanged, or unreadable, which is recorded as a
+        problem.
+        """
         async with self._slots:
             try:
                 return await self._change(entry)
@@ -100,79 +111,90 @@ class Planner:
                 return None
 
     async def _change(self, entry: Entry) -> Change | None:
+        """Read an entry's object, and return the change that it needs, or None."""
         try:
             fields = await self.present.filled(entry.fields)
         except Unknown:
             name = Numbered.named(entry.path, entry.fields)
             self._names.add(name)
             return Change("create", name, tuple(entry.fields), entry)
-        found = await self.present.object(entry.path, fields)
-        self._names.add(found.name)
-        shown = await found.read()
-        if shown is None:
-            return Change("create", found.name, tuple(fields), entry, (found, fields, None))
-        if differing := found.differing(fields, shown):
-            return Change("update", found.name, tuple(differing), entry, (found, fields, shown))
+        resource = await self.present.object(entry.path, fields)
+        self._names.add(resource.name)
+        actual = await resource.read()
+        if actual is None:
+            return Change("create", resource.name, tuple(fields), entry, (resource, fields, None))
+        if changed := resource.differing(fields, actual):
+            return Change("update", resource.name, tuple(changed), entry, (resource, fields, actual))
         return None
 
     async def _differing(self, changes: list[Change]) -> list[Change]:
-        """Leave out the fields that have the value that was written last time, though the server shows another."""
-        doubtful = {
-            each.name: hidden_values(each.found[1], each.found[2], each.fields)
-            for each in changes
-            if each.found and each.found[2] is not None and not each.found[0].exact
+        """Drop fields that the server returns differently but that match their fingerprint, and then empty updates."""
+        candidates = {
+            change.name: hidden_values(change.found[1], change.found[2], change.fields)
+            for change in changes
+            if change.found and change.found[2] is not None and not change.found[0].exact
         }
-        unchanged = await self.marks.unchanged(doubtful)
+        unchanged = await self.marks.unchanged(candidates)
         for change in changes:
-            if change.name not in doubtful:
+            if change.name not in candidates:
                 continue
-            known = unchanged.get(change.name, set())
+            matching = unchanged.get(change.name, set())
             if change.found:
-                change.settled = change.found[0].settled(known, change.found[1], change.found[2] or {})
+                change.settled = change.found[0].settled(matching, change.found[1], change.found[2] or {})
             if not self.marks.kept:
-                known = {name for name, (_, shown) in doubtful[change.name].items() if shown is None}
-            change.fields = tuple(name for name in change.fields if name not in known)
-        return [each for each in changes if each.fields or each.action == "create"]
+                matching = {name for name, (_, actual) in candidates[change.name].items() if actual is None}
+            change.fields = tuple(name for name in change.fields if name not in matching)
+        return [change for change in changes if change.fields or change.action == "create"]
 
 
-def hidden_values(fields: Mapping[str, Any], shown: Data | None, names: Iterable[str]) -> Data:
-    """What the marks have for fields whose value the server does not show as it was written."""
-    return {name: [fields.get(name), (shown or {}).get(name)] for name in names}
+def hidden_values(fields: Mapping[str, Any], actual: Data | None, names: Iterable[str]) -> Data:
+    """Return the values to fingerprint for the fields ``names``: the desired value and the one the server returns."""
+    return {name: [fields.get(name), (actual or {}).get(name)] for name in names}
 
 
 _STAGES: Final = (
     re.compile(r"sys/(namespaces|audit|policies/password|plugins)/.*"),
     re.compile(r"sys/(mounts|auth)/.*"),
     re.compile(r"sys/(?!quotas/|grants/).*"),
-    re.compile(r"(?!identity/|.*/keys/)(.+/)?config(/.*)?"),  # settings of engines, before their keys and roles
+    re.compile(r"(?!identity/|.*/keys/)(.+/)?config(/.*)?"),  # engine configuration, before keys and roles
     re.compile(r"(?!identity/).*/(generate|keys)/[^/]+"),
     re.compile(r"(?!identity/|sys/).*"),
     re.compile(r"identity/(entity|oidc/(key|scope)|mfa/method)/.*"),
     re.compile(r"identity/.*"),
     re.compile(r"sys/grants/.*"),
 )
-"""What can be written only after other objects, by path. Quotas come last, because they would slow down the rest."""
+"""Path patterns in the order in which objects are written. Quotas come last, because they would slow down the rest."""
 
 
 def stages(entries: Iterable[Entry]) -> list[list[Entry]]:
-    """Divide ``entries`` into stages. In each, an object refers only to objects of earlier stages.
+    """Sort ``entries`` into stages, so that each object refers only to objects in earlier stages.
 
-    Raises FolderError if objects refer to each other in a circle.
+    Raises ConfigFilesError if objects have circular references.
     """
     by_path: dict[str, list[Entry]] = {}
     for entry in entries:
         by_path.setdefault(entry.path, []).append(entry)
-    needs = {path: {where for entry in found for need in objects(entry.fields)
-                    for where in (need, need.rpartition("/")[0]) if where in by_path and where != path}
-             for path, found in by_path.items()}  # fmt: skip
+    dependencies = {
+        path: {
+            candidate
+            for entry in path_entries
+            for dependency in objects(entry.fields)
+            for candidate in (dependency, dependency.rpartition("/")[0])
+            if candidate in by_path and candidate != path
+        }
+        for path, path_entries in by_path.items()
+    }
     try:
-        paths = list(TopologicalSorter(needs).static_order())
+        paths = list(TopologicalSorter(dependencies).static_order())
     except CycleError as error:
         raise FolderError(f"these objects refer to each other in a circle: {', '.join(error.args[1])}") from None
     order: dict[str, tuple[int, int]] = {}
     for path in paths:
-        after = max((order[need] for need in needs[path]), default=(0, -1))
-        own = next((number for number, stage in enumerate(_STAGES) if stage.fullmatch(path)), len(_STAGES))
-        order[path] = (own, 0) if own > after[0] else (after[0], after[1] + 1)
-    places = sorted(set(order.values()))
-    return [[entry for path, found in by_path.items() if order[path] == place for entry in found] for place in places]
+        latest = max((order[dependency] for dependency in dependencies[path]), default=(0, -1))
+        stage_index = next((number for number, stage in enumerate(_STAGES) if stage.fullmatch(path)), len(_STAGES))
+        order[path] = (stage_index, 0) if stage_index > latest[0] else (latest[0], latest[1] + 1)
+    ranks = sorted(set(order.values()))
+    return [
+        [entry for path, path_entries in by_path.items() if order[path] == rank for entry in path_entries]
+        for rank in ranks
+    ]

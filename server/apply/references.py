@@ -1,6 +1,6 @@
-"""``${...}`` in values: a variable, as ``${domain}``, or a field of an object, as ``${sys/auth/userpass.accessor}``.
+"""``${...}`` references: to a variable (``${domain}``) or to an object's field (``${sys/auth/userpass.accessor}``).
 
-``$${`` stands for ``${``. If a text is nothing but one reference, its value keeps its type.
+``$${`` is a literal ``${``. If a string consists of exactly one reference, the value keeps its type.
 """
 
 from __future__ import annotations
@@ -15,54 +15,55 @@ _REFERENCE = re.compile(r"\$\$\{|\$\{([^{}]*)\}")
 
 
 class Literal(str):
-    """A text without references, such as the content of a file, or a decrypted secret."""
+    """A string in which references are not expanded, such as the content of a file or a decrypted secret."""
 
 
 def texts(value: Any) -> Iterator[str]:
-    """All texts in ``value`` that may have references."""
+    """Yield all strings in ``value`` that may contain references."""
     if isinstance(value, Mapping | list):
-        for each in value.values() if isinstance(value, Mapping) else value:
-            yield from texts(each)
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from texts(item)
     elif isinstance(value, str) and not isinstance(value, Literal):
         yield value
 
 
 def each_text(value: Any, change: Callable[[str], Any]) -> Any:
-    """``value`` with all texts in it changed."""
+    """Return ``value`` with ``change`` applied to every string in it, recursively."""
     if isinstance(value, Mapping):
-        return {key: each_text(each, change) for key, each in value.items()}
+        return {key: each_text(item, change) for key, item in value.items()}
     if isinstance(value, list):
-        return [each_text(each, change) for each in value]
+        return [each_text(item, change) for item in value]
     return change(value) if isinstance(value, str) else value
 
 
 def literal(value: Any) -> Any:
-    """``value`` without references."""
+    """Return ``value`` with all its strings marked as ``Literal``, so that references are not expanded."""
     return each_text(value, Literal)
 
 
 def escaped(value: Any) -> Any:
-    """``value`` as a file must have it, so that nothing in it is a reference or the name of a file."""
+    """Escape ``value`` for a configuration file, so that nothing in it is read as a reference or an ``@file``."""
     return each_text(value, lambda text: re.sub(r"^(?=\\*@)", r"\\", text.replace("${", "$${")))
 
 
 def names(value: Any) -> Iterator[str]:
-    """The names to which ``value`` refers."""
-    found = (each for text in texts(value) for each in _REFERENCE.finditer(text))
-    return (each[1].strip() for each in found if each[1] is not None)
+    """Return the names of the variables and object fields that ``value`` refers to."""
+    matches = (match for text in texts(value) for match in _REFERENCE.finditer(text))
+    return (match[1].strip() for match in matches if match[1] is not None)
 
 
 def objects(value: Any) -> set[str]:
-    """The paths of the objects to which ``value`` refers."""
+    """Return the paths of the objects that ``value`` refers to."""
     return {split(name)[0] for name in names(value) if is_object(name)}
 
 
 def is_object(name: str) -> bool:
+    """Return whether a reference names an object rather than a variable."""
     return "/" in name
 
 
 def split(name: str) -> tuple[str, str]:
-    """The path and the field of a reference to an object. Raises FolderError."""
+    """Split a reference to an object into its path and field. Raises ConfigFilesError if it has no field."""
     path, dot, field = name.rpartition(".")
     if not dot or "/" in field or not field:
         raise FolderError(f"${{{name}}} lacks the name of a field, such as ${{{name}.id}}")
@@ -70,9 +71,9 @@ def split(name: str) -> tuple[str, str]:
 
 
 def fill(value: Any, lookup: Callable[[str], Any]) -> Any:
-    """``value`` with the values of all references, which ``lookup`` gives."""
+    """Return ``value`` with each reference replaced by the result of ``lookup``."""
 
-    def filled(text: str) -> Any:
+    def expand(text: str) -> Any:
         if isinstance(text, Literal):
             return text
         whole = _REFERENCE.fullmatch(text)
@@ -80,10 +81,11 @@ def fill(value: Any, lookup: Callable[[str], Any]) -> Any:
             return lookup(whole[1].strip())
         return _REFERENCE.sub(lambda part: "${" if part[1] is None else _text(part[1], lookup(part[1].strip())), text)
 
-    return each_text(value, filled)
+    return each_text(value, expand)
 
 
 def _text(name: str, value: Any) -> str:
+    """Format a value for interpolation into a string. Raises ConfigFilesError if it is null, a list or a mapping."""
     if isinstance(value, dict | list) or value is None:
         raise FolderError(f"${{{name}}} is not a text, so nothing else can stand beside it")
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,4 +1,4 @@
-"""Files that SOPS has encrypted. The program ``sops`` decrypts them, with the keys that it finds in its environment."""
+"""Encrypts and decrypts files with the ``sops`` binary, which finds its keys in the environment."""
 
 from __future__ import annotations
 
@@ -10,17 +10,20 @@ from .documents import Part, parse
 from .entry import FolderError
 from .references import literal
 
-_PATIENCE = 60  # seconds
+_PATIENCE = 60
 _FORMATS = {".json": "json", ".yaml": "yaml", ".yml": "yaml"}
 
 
 def is_encrypted(parts: Iterable[Part]) -> bool:
+    """Return whether a document's top-level items contain SOPS metadata."""
     return any(part.key == "sops" and isinstance(part.value, dict) and "mac" in part.value for part in parts)
 
 
 def decrypted(name: str, text: str) -> Iterator[Part]:
-    """The content of an encrypted file with this ``text``, without references: a secret may contain any text. Raises
-    FolderError."""
+    """Decrypt a file's ``text`` and yield its top-level items. Raises ConfigFilesError if decryption fails.
+
+    References in the values are not expanded, because a secret may contain any text.
+    """
     format_ = _FORMATS.get(Path(name).suffix, "binary")
     plain = _sops(name, "decrypt", "--input-type", format_, "--output-type", "json", "/dev/stdin", content=text)
     for part in parse(f"{name}.json", plain):
@@ -28,21 +31,22 @@ def decrypted(name: str, text: str) -> Iterator[Part]:
 
 
 def encrypted(path: Path, text: str) -> str:
-    """``text``, encrypted for whom a ``.sops.yaml`` or SOPS's environment names. Raises FolderError."""
+    """Encrypt ``text`` for the recipients in ``.sops.yaml`` or the environment. Raises ConfigFilesError on failure."""
     return _sops(path.name, "encrypt", "--filename-override", str(path), content=text)
 
 
-def _sops(name: str, *words: str, content: str = "") -> str:
+def _sops(name: str, *args: str, content: str = "") -> str:
+    """Run ``sops`` with ``content`` as its input, and return its output. ``name`` is the file name for errors."""
     try:
-        done = subprocess.run(  # noqa: S603
-            ["sops", *words],  # noqa: S607
+        result = subprocess.run(  # noqa: S603
+            ["sops", *args],  # noqa: S607
             input=content.encode(), capture_output=True, timeout=_PATIENCE, check=False,
         )  # fmt: skip
     except FileNotFoundError:
         raise FolderError(f"{name} needs the program sops, which is not installed") from None
     except subprocess.TimeoutExpired:
         raise FolderError(f"{name}: sops has not answered within {_PATIENCE} seconds") from None
-    if done.returncode:
-        reason = done.stderr.decode(errors="replace").strip()
-        raise FolderError(f"{name}: sops cannot {words[0]} it:\n{reason}")
-    return done.stdout.decode()
+    if result.returncode:
+        reason = result.stderr.decode(errors="replace").strip()
+        raise FolderError(f"{name}: sops cannot {args[0]} it:\n{reason}")
+    return result.stdout.decode()

@@ -1,4 +1,4 @@
-"""How the server differs from a folder that it watches."""
+"""The status of a watched directory: how the server differs from its files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ State = Literal["waiting", "same", "different", "failing"]
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """An object that no file describes, and that is not deleted yet, for a reason or until a time."""
+    """An undeclared object whose deletion is deferred, either for a ``reason`` or ``until`` a time."""
 
     name: str
     reason: str
@@ -27,7 +27,7 @@ class Kept:
 
 @dataclass(slots=True, kw_only=True)
 class FolderStatus:
-    """Times are in seconds since the epoch, or 0."""
+    """The result of the latest comparison with a watched directory. Times are in seconds since the epoch, or 0."""
 
     path: str
     mode: str
@@ -35,15 +35,15 @@ class FolderStatus:
     state: State = "waiting"
     checked: float = 0.0
     changed: float = 0.0  # when the changes were found
-    by_hand: bool = False  # whether the server has changed, and not the files
+    by_hand: bool = False  # drift: the server changed, rather than the files
     unchanged: int = 0
-    changes: tuple[dict[str, Any], ...] = ()  # the last ones that were made, or in the mode ``report`` would be
+    changes: tuple[dict[str, Any], ...] = ()  # the latest changes; in ``report`` mode they are only planned
     kept: tuple[Kept, ...] = ()
     problems: tuple[str, ...] = ()
 
     @property
     def differences(self) -> int:
-        """The number of objects that differ and are not mended."""
+        """The number of objects that differ and have not been reconciled."""
         return len(self.kept) + (len(self.changes) if self.mode == "report" and self.state == "different" else 0)
 
     def shown(self) -> dict[str, Any]:
@@ -56,6 +56,6 @@ class FolderStatus:
             "changed_by_hand": self.by_hand,
             "unchanged": self.unchanged,
             "changes": list(self.changes),
-            "deletions": [each.shown() for each in self.kept],
+            "deletions": [deletion.shown() for deletion in self.kept],
             "problems": list(self.problems),
         }

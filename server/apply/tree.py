@@ -1,6 +1,7 @@
-"""The files in a folder, and how they are opened so that no link leads out of it.
+"""Lists and opens the files in a directory without following symlinks out of it.
 
-Links inside of the folder are followed: Kubernetes mounts a ConfigMap as links to a hidden folder beside them.
+Symlinks within the directory are followed, because Kubernetes mounts a ConfigMap as symlinks into a hidden
+subdirectory.
 """
 
 from __future__ import annotations
@@ -12,54 +13,64 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-_MOST_LINKS: Final = 40  # on the way to one file, as in Linux
+_MOST_LINKS: Final = 40  # per path, as in Linux
 _FOLDER: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_FILE: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC  # a pipe must not wait for a writer
+_FILE: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC  # do not block on a FIFO
 
 LEFT_OUT: Final = "it is a link out of the folder, which is not followed. Copy what it leads to into the folder"
 
 
 class Outside(Exception):
-    """The path leads out of the folder."""
+    """The path resolves to a location outside the directory."""
 
 
 class Tree:
-    """The folder ``place``, or a single file. It may be a link, which is followed once: a checkout that is replaced
-    meanwhile, by changing this link, is read as it was."""
+    """A directory tree, or a single file, at ``path``.
+
+    If ``path`` is a symlink, it is resolved only once. So a checkout that is swapped by changing the link is read
+    consistently.
+    """
 
     def __init__(self, place: Path) -> None:
         self._place = place.resolve()
         self.root = self._place if self._place.is_dir() else self._place.parent
         self.is_folder = self._place == self.root
-        self._read: set[str] = set()  # the folders that were listed, without links
+        self._read: set[str] = set()  # the real paths of the directories already listed
         self.outside: list[Path] = []
-        """The links to folders outside of this one, once ``files`` has found them."""
+        """The symlinks to directories outside the tree, filled in by ``files``."""
 
     def files(self) -> Iterator[Path]:
-        """All files, except hidden ones. Raises OSError if a folder cannot be read: its files are not gone."""
+        """Yield all files except hidden ones.
+
+        Raises OSError if a directory cannot be read, so that its files are not mistaken for deleted ones.
+        """
         if not self.is_folder:
             yield self._place
             return
         links = [self.root]
-        for link in links:  # which grows
+        for link in links:  # the list grows during the iteration
             if Path(os.path.realpath(link)).is_relative_to(self.root):
                 yield from self._below(link, links)
             else:
                 self.outside.append(link)
 
     def _below(self, top: Path, links: list[Path]) -> Iterator[Path]:
-        for folder, below, names in os.walk(top, onerror=_fail):
-            real = os.path.realpath(folder)
-            if real in self._read:  # links may lead in a circle
-                below.clear()
+        """Yield the files below ``top``, and append the symlinks to directories to ``links``."""
+        for directory, subdirs, names in os.walk(top, onerror=_fail):
+            real = os.path.realpath(directory)
+            if real in self._read:  # symlinks may form a cycle
+                subdirs.clear()
                 continue
             self._read.add(real)
-            below[:] = sorted(name for name in below if not name.startswith("."))
-            links += (Path(folder, name) for name in below if os.path.islink(os.path.join(folder, name)))
-            yield from (Path(folder, name) for name in sorted(names) if not name.startswith("."))
+            subdirs[:] = sorted(name for name in subdirs if not name.startswith("."))
+            links += (Path(directory, name) for name in subdirs if os.path.islink(os.path.join(directory, name)))
+            yield from (Path(directory, name) for name in sorted(names) if not name.startswith("."))
 
-    def read(self, path: Path, most: int) -> bytes:
-        """The content of a file, at most one byte more than ``most``. Raises OSError, and Outside."""
+    def read(self, path: Path, max_bytes: int) -> bytes:
+        """Return a file's content, up to ``max_bytes`` + 1 bytes so that the caller can detect an oversized file.
+
+        Raises OSError if it is unreadable or not a regular file, and OutsideTree if it is outside the directory.
+        """
         if not path.is_relative_to(self.root):
             raise Outside
         handle = self._opened(path)
@@ -67,24 +78,27 @@ class Tree:
             if not stat.S_ISREG(os.fstat(handle).st_mode):
                 raise OSError(errno.EINVAL, "it is not a file")
             with open(handle, "rb", closefd=False) as file:
-                return file.read(most + 1)
+                return file.read(max_bytes + 1)
         finally:
             os.close(handle)
 
     def _opened(self, path: Path) -> int:
-        """Open each part of the path by itself. So nobody can replace one by a link after it was checked."""
-        left = list(reversed(path.relative_to(self.root).parts))
+        """Open a file one path component at a time, and return its descriptor.
+
+        This prevents a component from being replaced with a symlink after it was checked.
+        """
+        remaining = list(reversed(path.relative_to(self.root).parts))
         handles = [os.open(self.root, _FOLDER)]
         links = 0
         try:
-            while left:
-                name = left.pop()
+            while remaining:
+                name = remaining.pop()
                 if name == "..":
                     os.close(handles.pop())
                     if not handles:
                         raise Outside
                 elif (target := _link(name, handles[-1])) is None:
-                    handles.append(os.open(name, _FOLDER if left else _FILE, dir_fd=handles[-1]))
+                    handles.append(os.open(name, _FOLDER if remaining else _FILE, dir_fd=handles[-1]))
                 else:
                     links += 1
                     if links > _MOST_LINKS:
@@ -96,17 +110,17 @@ class Tree:
                         target = target.relative_to(self.root)
                         while len(handles) > 1:
                             os.close(handles.pop())
-                    left += reversed(target.parts)
+                    remaining += reversed(target.parts)
             return handles.pop()
         finally:
             for handle in handles:
                 os.close(handle)
 
 
-def _link(name: str, folder: int) -> Path | None:
-    """Where a link leads; None if it is none."""
+def _link(name: str, dir_fd: int) -> Path | None:
+    """Return the target of the symlink ``name`` in a directory, or None if it is not a symlink."""
     try:
-        return Path(os.readlink(name, dir_fd=folder))
+        return Path(os.readlink(name, dir_fd=dir_fd))
     except OSError as error:
         if error.errno == errno.EINVAL:
             return None

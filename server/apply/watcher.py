@@ -1,4 +1,4 @@
-"""Watches a folder with files that describe the server, such as a Git checkout that another program keeps current."""
+"""Watches a directory of declarative configuration, such as a Git checkout that another process keeps up to date."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.apply")
 
-_PAUSE: Final = 2.0  # seconds between looks at the files. They are read when they have not changed for so long
+_PAUSE: Final = 2.0  # files are read once they have been unchanged for one interval
 _TOKEN_SECONDS: Final = 3600
-_MOST_SHOWN: Final = 1000  # changes in the status
-_MOST_NAMED: Final = 10  # and in the log
+_MOST_SHOWN: Final = 1000  # in the status
+_MOST_NAMED: Final = 10  # in a log message or event
 
 Seen = tuple[tuple[str, int, int, int], ...]
-"""The files of a folder: path, inode, size and time of the last change."""
+"""The path, inode, size and modification time of each file in a directory."""
 
 
 class _Server(Protocol):
@@ -47,11 +47,11 @@ class _Server(Protocol):
 
     def unsealed(self) -> Tenant: ...
 
-    async def handle(self, incoming: Incoming) -> Response: ...
+    async def handle(self, request: Incoming) -> Response: ...
 
 
 class Watcher:
-    """Compares the server with the folder when its files change, and regularly. Only the active node does so."""
+    """Compares the server with a directory periodically and whenever its files change. Runs only on the active node."""
 
     def __init__(self, server: _Server, config: ApplyConfig, clock: Clock, metrics: Metrics) -> None:
         self._server, self._clock = server, clock
@@ -72,94 +72,96 @@ class Watcher:
         ))  # fmt: skip
 
     async def run(self) -> None:
-        """Look at the files and the server until cancelled."""
+        """Poll the files and the server until cancelled."""
         while True:
             try:
                 await self.look()
-            except Exception:  # the files of tomorrow must still be applied
+            except Exception:  # keep watching, so that later changes are still applied
                 _log.exception("unexpected error while applying %s", self._config.path)
                 self._due = self._clock.time() + self._config.interval
             await asyncio.sleep(_PAUSE)
 
     async def look(self) -> None:
-        """Compare the server with the files if they have changed, or if it is time to."""
+        """Reconcile if the files have changed and are now stable, or if the periodic comparison is due."""
         namespaces = self._server.namespaces
         if namespaces is None or not namespaces.active:
             self._last = self._applied = None
             self.status.state = "waiting"
             return
-        seen, head = await asyncio.to_thread(lambda: (_seen(self._path), checkout.head(self._path)))
-        settled, self._last = (seen, head) == self._last, (seen, head)  # a checkout may be under way
-        if settled and (seen != self._applied or self._clock.time() >= self._due):
+        file_stats, head = await asyncio.to_thread(lambda: (_seen(self._path), checkout.head(self._path)))
+        settled, self._last = (file_stats, head) == self._last, (file_stats, head)  # a checkout may be in progress
+        if settled and (file_stats != self._applied or self._clock.time() >= self._due):
             self._due = self._clock.time() + self._config.interval
-            await self._compare(seen)
+            await self._compare(file_stats)
 
-    async def _compare(self, seen: Seen) -> None:
-        by_hand = seen == self._applied and not self.status.problems
-        self._applied = seen
-        made: list[Change] = []
+    async def _compare(self, file_stats: Seen) -> None:
+        """Plan the changes, apply them in ``mend`` mode, and update the status. Abort if the files change meanwhile."""
+        is_drift = file_stats == self._applied and not self.status.problems
+        self._applied = file_stats
+        applied: list[Change] = []
         try:
             token = await self._server.unsealed().own_token("apply", _TOKEN_SECONDS)
-            folder = await asyncio.to_thread(read_files, self._config)
-            if not folder.entries:
+            declared = await asyncio.to_thread(read_files, self._config)
+            if not declared.entries:
                 raise FolderError("no file describes anything. Is the folder mounted?")
             api = OwnApi(self._server.handle, token, self.status.namespace)
-            applier = await asyncio.to_thread(Applier, api, folder, made.append)  # it sorts all objects
-            found = await applier.plan()
+            applier = await asyncio.to_thread(Applier, api, declared, applied.append)  # sorts all objects
+            plan = await applier.plan()
             doubt = await asyncio.to_thread(checkout.unfinished, self._path)
-            if await asyncio.to_thread(_seen, self._path) != seen:
+            if await asyncio.to_thread(_seen, self._path) != file_stats:
                 self._applied = None
                 return
             if self._mends:
-                deletions = [each for each in found.changes if each.action == "delete"]
-                found.changes = [each for each in found.changes if each.action != "delete"]
-                found.changes += await self._missing.due(self._server.unsealed().store, deletions, doubt)
-                found.problems += await applier.apply(found)
-                found.changes = made
-            self._note(found, tuple(map(str, found.problems)), by_hand=by_hand)
+                deletions = [change for change in plan.changes if change.action == "delete"]
+                plan.changes = [change for change in plan.changes if change.action != "delete"]
+                plan.changes += await self._missing.due(self._server.unsealed().store, deletions, doubt)
+                plan.problems += await applier.apply(plan)
+                plan.changes = applied
+            self._note(plan, tuple(map(str, plan.problems)), by_hand=is_drift)
         except (FolderError, Refused, CaveauError) as error:
-            with suppress(CaveauError):  # such as a server that is sealed now
+            with suppress(CaveauError):  # the server may have been sealed
                 await self._missing.due(self._server.unsealed().store, ())
-            self._note(Plan(made, [], self.status.unchanged), (str(error),), by_hand=by_hand)
-        self._due = min([self._due, *(each.until for each in self.status.kept if each.until)])
+            self._note(Plan(applied, [], self.status.unchanged), (str(error),), by_hand=is_drift)
+        self._due = min([self._due, *(change.until for change in self.status.kept if change.until)])
 
-    def _note(self, found: Plan, problems: tuple[str, ...], *, by_hand: bool) -> None:
-        """Show what was found. The log and subscribers are told only what they do not know yet."""
-        status, kept = self.status, self._missing.kept[:_MOST_SHOWN]
-        changes = tuple(each.shown() for each in found.changes[:_MOST_SHOWN])
+    def _note(self, plan: Plan, problems: tuple[str, ...], *, by_hand: bool) -> None:
+        """Update the status with the result of a comparison, and log and publish only what is new."""
+        status, deferred = self.status, self._missing.kept[:_MOST_SHOWN]
+        changes = tuple(item.shown() for item in plan.changes[:_MOST_SHOWN])
         different = bool(changes) and not self._mends
-        kept_before = {(each.name, each.reason) for each in status.kept}
-        kept_newly = [each for each in kept if (each.name, each.reason) not in kept_before]
+        previously_deferred = {(item.name, item.reason) for item in status.kept}
+        newly_deferred = [item for item in deferred if (item.name, item.reason) not in previously_deferred]
         is_new = bool(changes) and (self._mends or changes != status.changes)
-        fails_newly = bool(problems) and problems != status.problems
-        status.state = "failing" if problems else "different" if different or kept else "same"
-        status.kept = kept
-        status.checked, status.unchanged, status.problems = self._clock.time(), found.unchanged, problems
+        has_new_problems = bool(problems) and problems != status.problems
+        status.state = "failing" if problems else "different" if different or deferred else "same"
+        status.kept = deferred
+        status.checked, status.unchanged, status.problems = self._clock.time(), plan.unchanged, problems
         if is_new:
             status.changed, status.by_hand = status.checked, by_hand
-            self._tell("drift" if by_hand or different else "change", found.changes)
+            self._tell("drift" if by_hand or different else "change", plan.changes)
         if changes or not self._mends:
             status.changes = changes
-        if kept_newly:
-            self._warn(kept_newly)
-        if fails_newly:
+        if newly_deferred:
+            self._warn(newly_deferred)
+        if has_new_problems:
             for problem in problems:
                 _log.error("%s: %s", status.path, problem)
             self._send("failure", {"problems": "\n".join(problems), "modified": "false"})
 
-    def _warn(self, kept: list[Kept]) -> None:
-        """Say what is going to be deleted, or waits for somebody to delete it."""
-        for each in kept[:_MOST_NAMED]:
-            _log.warning("%s: no file describes %s", self.status.path, each)
-        details = {"changes": str(len(kept)), "names": _names(kept), "modified": "false"}
-        if until := max(each.until for each in kept):
+    def _warn(self, deferred: list[Kept]) -> None:
+        """Log and publish the deletions that are scheduled or are waiting for an operator."""
+        for deletion in deferred[:_MOST_NAMED]:
+            _log.warning("%s: no file describes %s", self.status.path, deletion)
+        details = {"changes": str(len(deferred)), "names": _names(deferred), "modified": "false"}
+        if until := max(deletion.until for deletion in deferred):
             details["deleted_after"] = rfc3339(int(until))
         self._send("deletion", details)
 
     def _tell(self, kind: str, changes: list[Change]) -> None:
+        """Log changes and publish them as an event of type ``kind``: ``change`` or ``drift``."""
         names = _names(changes)
-        what = "applied" if kind == "change" else "mended" if self._mends else "the server differs"
-        _log.info("%s: %s: %s", self.status.path, what, names)
+        outcome = "applied" if kind == "change" else "mended" if self._mends else "the server differs"
+        _log.info("%s: %s: %s", self.status.path, outcome, names)
         self._send(kind, {"changes": str(len(changes)), "names": names, "modified": str(self._mends).lower()})
 
     def _send(self, kind: str, details: Mapping[str, str]) -> None:
@@ -168,23 +170,24 @@ class Watcher:
 
 
 def _names(objects: Sequence[Change | Kept]) -> str:
-    return ", ".join(each.name for each in objects[:_MOST_NAMED]) + ", ..." * (len(objects) > _MOST_NAMED)
+    """Join the first few object names with commas."""
+    return ", ".join(item.name for item in objects[:_MOST_NAMED]) + ", ..." * (len(objects) > _MOST_NAMED)
 
 
 def _seen(path: Path) -> Seen:
-    """The files in a folder, which may be a link that is replaced."""
-    found = []
-    with suppress(OSError):  # reading them will say what is wrong
+    """Return the metadata of the files in a directory, which may be a symlink that gets swapped."""
+    stats = []
+    with suppress(OSError):  # the error is reported when the files are read
         for file in Tree(path).files():
             with suppress(OSError):
                 info = file.stat()
-                found.append((str(file), info.st_ino, info.st_size, info.st_mtime_ns))
-    return tuple(sorted(found))
+                stats.append((str(file), info.st_ino, info.st_size, info.st_mtime_ns))
+    return tuple(sorted(stats))
 
 
 def read_files(config: ApplyConfig) -> Folder:
-    """What the files describe. Raises FolderError."""
-    given: dict[str, Any] = {}
+    """Load the configured directory with its variables. Raises ConfigFilesError if the files are invalid."""
+    variables: dict[str, Any] = {}
     for file in config.variable_files:
-        given |= values(Path(file))
-    return load(Path(config.path), {**given, **config.variables})
+        variables |= values(Path(file))
+    return load(Path(config.path), {**variables, **config.variables})

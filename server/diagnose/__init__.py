@@ -1,6 +1,7 @@
 """``operator diagnose``: checks whether a server would start with a configuration, and finds other problems.
 
-``run`` returns a tree of checks. They leave nothing behind. To measure the store, a key is written and then deleted.
+``run`` returns a tree of checks, which have no lasting effects. To measure storage latency, a key is written and then
+deleted.
 """
 
 from .checks import run

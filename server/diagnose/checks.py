@@ -44,7 +44,11 @@ _SEAL_TEST = b"\x00" * 32
 
 
 def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = False) -> Check:
-    """``skip`` can contain ``listener``, ``storage`` and ``autounseal``. ``thorough``: report minor findings too."""
+    """Run all checks on the configuration at ``paths``, and return the tree of results.
+
+    ``skip`` may contain ``listener``, ``storage`` and ``autounseal``. With ``thorough``, minor findings are reported
+    too.
+    """
     root = Check("Vault Diagnose")
     _system(root.add("Check Operating System"))
     config = _configuration(root.add("Parse Configuration"), paths, thorough)
@@ -60,8 +64,8 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
     _written_files(root.add("Check Log Files"), config)
     if config.plugin_directory:
         _plugins(root.add("Check Plugins"), config)
-    for each in config.applied:
-        _described(root.add(f"Check Files in {each.path}"), each)
+    for apply_config in config.applied:
+        _described(root.add(f"Check Files in {apply_config.path}"), apply_config)
     _redirect_address(root, config)
     if "listener" in skip:
         root.add("Start Listeners", SKIPPED, "as told by -skip")
@@ -70,73 +74,76 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
     return root
 
 
-def _system(found: Check) -> None:
-    found.add("Check Versions", message=f"Python {platform.python_version()}, {ssl.OPENSSL_VERSION}.")
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if most != resource.RLIM_INFINITY and most < _FILES:
+def _system(result: Check) -> None:
+    """Check the Python and OpenSSL versions, the open file limit and the disk usage."""
+    result.add("Check Versions", message=f"Python {platform.python_version()}, {ssl.OPENSSL_VERSION}.")
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard_limit != resource.RLIM_INFINITY and hard_limit < _FILES:
         advice = "Raise it: LimitNOFILE of the systemd unit, or nofile in limits.conf."
-        found.add("Check Open File Limits", WARNING, f"Open file limits are set to {most}.", advice)
+        result.add("Check Open File Limits", WARNING, f"Open file limits are set to {hard_limit}.", advice)
     else:
-        shown = "unlimited" if most == resource.RLIM_INFINITY else most
-        found.add("Check Open File Limits", message=f"Open file limits are set to {shown}.")
-    storage.disk_usage(found, "Check Disk Usage", Path("/"))
+        limit_text = "unlimited" if hard_limit == resource.RLIM_INFINITY else hard_limit
+        result.add("Check Open File Limits", message=f"Open file limits are set to {limit_text}.")
+    storage.disk_usage(result, "Check Disk Usage", Path("/"))
 
 
-def _configuration(found: Check, paths: Collection[str], thorough: bool) -> ServerConfig | None:
+def _configuration(result: Check, paths: Collection[str], thorough: bool) -> ServerConfig | None:
+    """Load and validate the configuration and report its notices. Return None if it is invalid."""
     try:
         config = check(load(paths))
     except ConfigError as error:
-        found.status = ERROR
+        result.status = ERROR
         for problem in error.problems:
-            found.add("Check Configuration Syntax", ERROR, problem)
+            result.add("Check Configuration Syntax", ERROR, problem)
         return None
     for level, text in (*config.notices, *without_effect(config)):
         if level in ("warn", "error"):
-            found.add("Check Directive", WARNING, text)
+            result.add("Check Directive", WARNING, text)
         elif thorough:
-            found.add("Check Directive", message=text)
+            result.add("Check Directive", message=text)
     return config
 
 
-def _telemetry(found: Check, config: ServerConfig) -> None:
+def _telemetry(result: Check, config: ServerConfig) -> None:
     if not config.telemetry.prometheus_retention_time:
-        found.status, found.message = WARNING, "prometheus_retention_time is 0: metrics are served as JSON only."
-        found.advice = "Remove this setting if you use Prometheus."
+        result.status, result.message = WARNING, "prometheus_retention_time is 0: metrics are served as JSON only."
+        result.advice = "Remove this setting if you use Prometheus."
     else:
-        found.message = "Metrics are served at sys/metrics, as JSON and for Prometheus."
+        result.message = "Metrics are served at sys/metrics, as JSON and for Prometheus."
     try:
         if (traces := tracing(config)) is not None:
             traces.close()
-            found.add("Check Traces", message=f"Traces are sent to {config.telemetry.otlp_endpoint}.")
+            result.add("Check Traces", message=f"Traces are sent to {config.telemetry.otlp_endpoint}.")
     except (ConfigError, MissingExtra) as error:
-        found.add("Check Traces", ERROR, str(error))
+        result.add("Check Traces", ERROR, str(error))
 
 
-def _described(found: Check, config: ApplyConfig) -> None:
-    """Check the files that describe the server, and their own tests."""
+def _described(result: Check, config: ApplyConfig) -> None:
+    """Check the declarative configuration files, and run their permission tests."""
     try:
-        folder = read_files(config)
-        if folder.outside:
-            raise FolderError("\n".join(f"{name}: {LEFT_OUT}" for name in folder.outside))
-        asyncio.run(check_files(folder))
+        declared = read_files(config)
+        if declared.outside:
+            raise FolderError("\n".join(f"{name}: {LEFT_OUT}" for name in declared.outside))
+        asyncio.run(check_files(declared))
     except FolderError as error:
-        found.status, found.message = ERROR, str(error)
+        result.status, result.message = ERROR, str(error)
     else:
-        found.message = "They are valid."
+        result.message = "They are valid."
 
 
-def _plugins(found: Check, config: ServerConfig) -> None:
-    """Check what all registered programs need. Without it, only their mounts do not work."""
+def _plugins(result: Check, config: ServerConfig) -> None:
+    """Check the plugin directory. A problem is only a warning, because it affects only external plugins."""
     registered = RegisteredPlugins(config)
     try:
-        folder = registered.directory.folder()
+        directory = registered.directory.folder()
     except InvalidRequest as error:
-        found.status, found.message = WARNING, str(error)
+        result.status, result.message = WARNING, str(error)
     else:
-        found.message = f"Programs in {folder} can be registered."
+        result.message = f"Programs in {directory} can be registered."
 
 
 def _seal(root: Check, config: ServerConfig, skip: Collection[str]) -> None:
+    """Check that the seals can be created and, for auto-unseal, that they can encrypt and decrypt."""
     try:
         seal = make_seal(config)
         make_leaving_seal(config)
@@ -144,22 +151,25 @@ def _seal(root: Check, config: ServerConfig, skip: Collection[str]) -> None:
         root.add("Create Vault Server Configuration Seals", ERROR, str(error))
         return
     root.add("Create Vault Server Configuration Seals", message=f"The seal is {seal.type}.")
-    found = root.add("Check Autounseal Encryption")
+    result = root.add("Check Autounseal Encryption")
     if "autounseal" in skip:
-        found.status, found.message = SKIPPED, "as told by -skip"
+        result.status, result.message = SKIPPED, "as told by -skip"
     elif isinstance(seal, ShamirSeal):
-        found.status, found.message = SKIPPED, "A server with a Shamir seal is unsealed manually."
+        result.status, result.message = SKIPPED, "A server with a Shamir seal is unsealed manually."
     else:
         advice = "Another seal can still unseal the server. Repair this one."
         try:
             for name, reason in asyncio.run(_try(seal)).items():
-                found.add(f"Check Seal {name}", WARNING, reason, advice)
+                result.add(f"Check Seal {name}", WARNING, reason, advice)
         except CaveauError as error:
-            found.status, found.message = ERROR, str(error)
+            result.status, result.message = ERROR, str(error)
 
 
 async def _try(seal: SealGroup) -> Mapping[str, str]:
-    """Returns why seals cannot be reached, by name. Raises StoreError if none can, or if one decrypts wrongly."""
+    """Wrap and unwrap a test value, and return the error of each unreachable seal by name.
+
+    Raises StoreError if no seal can be reached, or if the value is decrypted incorrectly.
+    """
     try:
         wrapped = await seal.wrap(_SEAL_TEST)
         if await seal.unwrap(wrapped) != _SEAL_TEST:
@@ -169,24 +179,24 @@ async def _try(seal: SealGroup) -> Mapping[str, str]:
         await seal.close()
 
 
-def _unauthenticated_access(found: Check, config: ServerConfig) -> None:
+def _unauthenticated_access(result: Check, config: ServerConfig) -> None:
     if warning := unauthenticated_access_warning(config):
         # This is the server's default, so it must not fail the scripts that run diagnose before each start.
-        found.status, found.message, found.advisory = WARNING, f"{warning[0].upper()}{warning[1:]}.", True
+        result.status, result.message, result.advisory = WARNING, f"{warning[0].upper()}{warning[1:]}.", True
     else:
-        found.message = "generate-root and rekey require a token."
+        result.message = "generate-root and rekey require a token."
 
 
-def _written_files(found: Check, config: ServerConfig) -> None:
-    """Check the files and audit devices without which the server does not start. Creates nothing."""
+def _written_files(result: Check, config: ServerConfig) -> None:
+    """Check that the log file, PID file and audit devices would not prevent a start. Nothing is created."""
     if config.log_file and (reason := obstacle(log_path(config.log_file), creates_folders=True)):
-        found.add("Check Log File", ERROR, f"log_file: {config.log_file} cannot be written: {reason}")
+        result.add("Check Log File", ERROR, f"log_file: {config.log_file} cannot be written: {reason}")
     if config.pid_file and (reason := obstacle(Path(config.pid_file))):
-        found.add("Check Pid File", ERROR, f"pid_file: {config.pid_file} cannot be written: {reason}")
+        result.add("Check Pid File", ERROR, f"pid_file: {config.pid_file} cannot be written: {reason}")
     try:
         check_audits(config)
     except ConfigError as error:
-        found.add("Check Audit Devices", ERROR, str(error))
+        result.add("Check Audit Devices", ERROR, str(error))
 
 
 def _redirect_address(root: Check, config: ServerConfig) -> None:
@@ -197,33 +207,34 @@ def _redirect_address(root: Check, config: ServerConfig) -> None:
         root.add("Determine Redirect Address", WARNING, message, "Set api_addr to the URL that clients use.")
 
 
-def _listeners(found: Check, config: ServerConfig) -> None:
+def _listeners(result: Check, config: ServerConfig) -> None:
+    """Check the TLS files of each listener, and that its API and cluster addresses can be bound."""
     for listener in config.listeners:
         if listener.type == "tcp":
-            tls = found.add("Check Listener TLS")
+            tls = result.add("Check Listener TLS")
             if listener.tls_disable:
                 tls.status, tls.message = WARNING, f"Listener at address {listener.address}: TLS is disabled."
                 tls.advice = "Set tls_cert_file and tls_key_file, unless a proxy in front of it terminates TLS."
             else:
                 certificates.check(tls, listener)
                 if tls.worst == ERROR:
-                    continue  # it cannot be tried
-        _free(found, "Create Listeners", replace(listener, tls_disable=True))  # for its address alone
+                    continue  # the listener cannot be created
+        _free(result, "Create Listeners", replace(listener, tls_disable=True))  # test only the address
         raft = config.storage is not None and config.storage.type == "raft" and not config.disable_clustering
         if raft and listener.type == "tcp" and (listener.cluster_address or split_address(listener.address)[1]):
             address = cluster_address(listener)
-            _free(found, "Create Cluster Listeners", replace(listener, address=address, tls_disable=True))
+            _free(result, "Create Cluster Listeners", replace(listener, address=address, tls_disable=True))
 
 
-def _free(found: Check, name: str, listener: ListenerConfig) -> None:
-    """Check whether the server can listen at the address of ``listener``."""
-    tried = Listener(listener)
+def _free(result: Check, name: str, listener: ListenerConfig) -> None:
+    """Check whether the address of ``listener`` can be bound."""
+    probe = Listener(listener)
     try:
-        tried.bind()
+        probe.bind()
     except ConfigError as error:
         advice = "Is the server running? Then use -skip=listener." if "another program" in str(error) else ""
-        found.add(name, ERROR, str(error), advice)
+        result.add(name, ERROR, str(error), advice)
     else:
-        found.add(name, message=f"{listener.type} {listener.address} is free.")
+        result.add(name, message=f"{listener.type} {listener.address} is free.")
     finally:
-        tried.close()
+        probe.close()

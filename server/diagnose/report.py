@@ -16,8 +16,10 @@ _WORSE = (SKIPPED, OK, WARNING, ERROR)
 
 @dataclass(slots=True)
 class Check:
-    """A check with its parts. ``advice`` says what to do. An ``advisory`` check is shown, but does not change the
-    status of its parent, and so not the exit code."""
+    """The result of a check and its sub-checks. ``advice`` tells the operator what to do.
+
+    An ``advisory`` check is shown, but affects neither its parent's status nor the exit code.
+    """
 
     name: str
     status: str = OK
@@ -28,26 +30,29 @@ class Check:
     advisory: bool = False
 
     def add(self, name: str, status: str = OK, message: str = "", advice: str = "") -> Check:
+        """Add a sub-check and return it."""
         child = Check(name, status, message, advice)
         self.children.append(child)
         return child
 
     @property
     def worst(self) -> str:
-        return max((self.status, *(each.worst for each in self.children if not each.advisory)), key=_WORSE.index)
+        """The most severe status of this check and its sub-checks, ignoring advisory ones."""
+        return max((self.status, *(child.worst for child in self.children if not child.advisory)), key=_WORSE.index)
 
     def walk(self, depth: int = 0) -> Iterator[tuple[int, Check]]:
+        """Yield this check and all its descendants depth first, each with its depth."""
         yield depth, self
         for child in self.children:
             yield from child.walk(depth + 1)
 
     def wire(self) -> dict[str, Any]:
-        """The check in the format of ``-format=json``."""
+        """Return the check in the format of ``-format=json``."""
         status = self.worst
-        shown: dict[str, Any] = {"time": rfc3339(self.time), "name": self.name, "status": status}
+        output: dict[str, Any] = {"time": rfc3339(self.time), "name": self.name, "status": status}
         if self.message:
-            shown |= {"warnings": [self.message]} if status == WARNING else {"message": self.message}
-        shown["Advice"] = self.advice
+            output |= {"warnings": [self.message]} if status == WARNING else {"message": self.message}
+        output["Advice"] = self.advice
         if self.children:
-            shown["children"] = [each.wire() for each in self.children]
-        return shown
+            output["children"] = [child.wire() for child in self.children]
+        return output

@@ -1,4 +1,4 @@
-"""Checks the store: whether it is accessible, and how fast it is."""
+"""Checks whether the storage backend is accessible, and measures its latency."""
 
 from __future__ import annotations
 
@@ -30,97 +30,101 @@ _OTHER_USER = "Run this command as the same user as the server."
 _MIN_FREE_FRACTION, _MIN_FREE_BYTES = 0.05, 1 << 30
 
 
-def check(found: Check, config: ServerConfig) -> None:
-    """Add the results to ``found``."""
+def check(result: Check, config: ServerConfig) -> None:
+    """Check the configured storage backend, and add the findings to ``result``."""
     try:
         physical = make_store(config.storage, waits=False)
     except (ConfigError, CaveauError) as error:
-        found.add("Create Storage Backend", ERROR, str(error))
+        result.add("Create Storage Backend", ERROR, str(error))
         return
     assert config.storage is not None
-    found.add("Create Storage Backend", message=f"The store is {config.storage.type}.")
+    result.add("Create Storage Backend", message=f"The store is {config.storage.type}.")
     path = config.storage.options.get("path")
     file = physical.file if isinstance(physical, SqliteStore) else None
     try:
-        if path and not _place(found, Path(path), file):
+        if path and not _place(result, Path(path), file):
             return
     except PermissionError as error:
-        found.add("Check Storage Directory", ERROR, f"{error.filename}: {error.strerror}", _OTHER_USER)
+        result.add("Check Storage Directory", ERROR, f"{error.filename}: {error.strerror}", _OTHER_USER)
         return
     try:
         seconds, ambiguous = asyncio.run(_try(physical))
     except CaveauError as error:
         advice = "The server is running: stop it, or use -skip=storage." if isinstance(error, StoreInUse) else ""
-        found.add("Check Storage Access", ERROR, str(error), advice)
+        result.add("Check Storage Access", ERROR, str(error), advice)
     else:
-        found.add("Check Storage Access", *_rated(seconds, "A commit"))
-        _report_policies(found, ambiguous)
+        result.add("Check Storage Access", *_rated(seconds, "A commit"))
+        _report_policies(result, ambiguous)
 
 
-def _report_policies(found: Check, ambiguous: list[tuple[str, str]]) -> None:
+def _report_policies(result: Check, ambiguous: list[tuple[str, str]]) -> None:
+    """Add a warning that lists the ambiguous policies, if there are any."""
     if ambiguous:
         names = ", ".join(f"{unescape(name)} (namespace ID {namespace})" for namespace, name in ambiguous)
-        found.add("Check Stored Policies", WARNING, f"These policies are ambiguous: {names}.", ADVICE)
+        result.add("Check Stored Policies", WARNING, f"These policies are ambiguous: {names}.", ADVICE)
 
 
-def _check_raft_state(found: Check, state: Path) -> None:
+def _check_raft_state(result: Check, state: Path) -> None:
     """Read the applied state of a Raft node without changing it. SQLite allows that while the server is running."""
     try:
         with closing(Table.open(state)) as table:
-            _report_policies(found, asyncio.run(ambiguous_policies(table.list)))
+            _report_policies(result, asyncio.run(ambiguous_policies(table.list)))
     except CaveauError as error:
-        found.add("Check Stored Policies", WARNING, str(error))
+        result.add("Check Stored Policies", WARNING, str(error))
 
 
-def _place(found: Check, path: Path, file: Path | None) -> bool:
-    """Check the place of a store on disk. Returns whether the store can be opened. If it is missing, that would create
-    it; if it is another user's, the server could not use the files that this leaves behind."""
-    folder = file.parent if file else path
-    if not folder.is_dir():
+def _place(result: Check, path: Path, file: Path | None) -> bool:
+    """Check the permissions, free space and latency of a storage path, and return whether to open the store.
+
+    A missing store is not opened, because that would create it. Neither is another user's, because the server could not
+    use the files that this leaves behind.
+    """
+    directory = file.parent if file else path
+    if not directory.is_dir():
         advice = "The server creates it, if it has permission."
-        found.add("Check Storage Directory", WARNING, f"{folder} does not exist yet.", advice)
+        result.add("Check Storage Directory", WARNING, f"{directory} does not exist yet.", advice)
         return False
-    owner = folder.stat().st_uid
-    if path.exists():  # the directory around a file may be for other programs too
+    owner = directory.stat().st_uid
+    if path.exists():  # a file's parent directory may be shared with other applications
         mode, owner = path.stat().st_mode, path.stat().st_uid
         if mode & (stat.S_IRWXG | stat.S_IRWXO):
             message = f"too many permissions: perms are {stat.filemode(mode)}"
             advice = f"Run: chmod {700 if path.is_dir() else 600} {path}"
-            found.add("Check Storage Directory", WARNING, message, advice)
+            result.add("Check Storage Directory", WARNING, message, advice)
         else:
-            found.add("Check Storage Directory", message=f"perms are {stat.filemode(mode)}")
-    disk_usage(found, "Check Storage Disk Usage", folder)
+            result.add("Check Storage Directory", message=f"perms are {stat.filemode(mode)}")
+    disk_usage(result, "Check Storage Disk Usage", directory)
     try:
-        found.add("Check Storage Latency", *_rated(_sync(folder), "Writing to disk"))
+        result.add("Check Storage Latency", *_rated(_sync(directory), "Writing to disk"))
     except OSError as error:
-        found.add("Check Storage Latency", ERROR, f"{folder} cannot be written: {error.strerror}")
+        result.add("Check Storage Latency", ERROR, f"{directory} cannot be written: {error.strerror}")
         return False
     if owner != os.geteuid():
         message = f"{path} belongs to user {owner}, so the store was not opened."
-        found.add("Check Storage Access", WARNING, message, _OTHER_USER)
+        result.add("Check Storage Access", WARNING, message, _OTHER_USER)
         return False
-    if state := max(folder.glob("state-*.sqlite3"), default=None):
-        found.add(
+    if state := max(directory.glob("state-*.sqlite3"), default=None):
+        result.add(
             "Check Storage Access", message="The directory has a cluster node, whose log only the server can open."
         )
-        _check_raft_state(found, state)
+        _check_raft_state(result, state)
         return False
     if file is None or not file.exists():
-        found.add("Check Storage Access", message="There is no store yet. The server creates one.")
+        result.add("Check Storage Access", message="There is no store yet. The server creates one.")
         return False
     return True
 
 
-def _sync(folder: Path) -> float:
-    """The median time of several small writes to disk, in seconds."""
+def _sync(directory: Path) -> float:
+    """Return the median time of several small synced writes in ``directory``, in seconds."""
     times = []
-    with tempfile.TemporaryFile(dir=folder) as file:
+    with tempfile.TemporaryFile(dir=directory) as file:
         for _ in range(_ROUNDS):
-            began = time.perf_counter()
+            started = time.perf_counter()
             file.write(b"\0" * 4096)
             file.flush()
             sync(file.fileno())
-            times.append(time.perf_counter() - began)
+            times.append(time.perf_counter() - started)
     return median(times)
 
 
@@ -130,9 +134,9 @@ async def _try(physical: Physical) -> tuple[float, list[tuple[str, str]]]:
     await physical.open()
     try:
         for _ in range(_ROUNDS):
-            began = time.perf_counter()
+            started = time.perf_counter()
             await physical.commit({_PROBE: b"\0" * 64})
-            times.append(time.perf_counter() - began)
+            times.append(time.perf_counter() - started)
         await physical.get(_PROBE)
         await physical.commit({_PROBE: None})
         return median(times), await ambiguous_policies(physical.list)
@@ -140,8 +144,9 @@ async def _try(physical: Physical) -> tuple[float, list[tuple[str, str]]]:
         await physical.close()
 
 
-def _rated(seconds: float, what: str) -> tuple[str, str, str]:
-    message = f"{what} took {seconds * 1000:.1f} ms (median of {_ROUNDS})."
+def _rated(seconds: float, operation: str) -> tuple[str, str, str]:
+    """Return the status, message and advice for a measured latency."""
+    message = f"{operation} took {seconds * 1000:.1f} ms (median of {_ROUNDS})."
     if seconds > _SLOW_SECONDS:
         return WARNING, message, "Every write of the server waits for this: use a faster disk."
     return OK, message, ""

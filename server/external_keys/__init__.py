@@ -1,1 +1,1 @@
-"""Keys outside the server that engines may use: which there are, and the mounts that have permission."""
+"""External keys: keys in a KMS or HSM that engines can use, and the mounts that are granted access to them."""

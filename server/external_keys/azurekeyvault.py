@@ -22,13 +22,13 @@ _SIGNATURES = {"": "ES", "pkcs1v15": "RS", "pss": "PS"}
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        found = texts(settings, _OF_CONFIG, ["vault_name"])
-        if not _NAME.fullmatch(found["vault_name"]):
+        options = texts(settings, _OF_CONFIG, ["vault_name"])
+        if not _NAME.fullmatch(options["vault_name"]):
             raise InvalidRequest("vault_name has only letters, digits and hyphens")
         self._vault = KeyVault(
-            host.transport, found["vault_name"], server_credentials=host.server_credentials,
-            environment=found["environment"], domain=found["resource"], tenant=found["tenant_id"],
-            client=found["client_id"], secret=found["client_secret"],
+            host.transport, options["vault_name"], server_credentials=host.server_credentials,
+            environment=options["environment"], domain=options["resource"], tenant=options["tenant_id"],
+            client=options["client_id"], secret=options["client_secret"],
         )  # fmt: skip
 
     def key(self, settings: Settings) -> AzureKey:
@@ -39,10 +39,10 @@ class Plugin(KeySource):
 
 
 class AzureKey:
-    """See ``ExternalKey``."""
+    """An ``ExternalKey`` in Azure Key Vault."""
 
     def __init__(self, vault: KeyVault, name: str) -> None:
-        """``name``: NAME/VERSION."""
+        """Refer to the key ``name``, which has the form NAME/VERSION."""
         self._vault, self._name = vault, name
 
     def public_key(self) -> bytes:

@@ -1,7 +1,7 @@
-"""The external keys of a namespace.
+"""The external keys of a namespace, and their storage layout.
 
-sys/external-keys/config/<config>       how to reach a module or a service: ``plugin`` and its settings
-sys/external-keys/key/<config>/<key>    which of its keys, and the mounts that may use it
+sys/external-keys/config/<config>       how to reach an HSM or KMS: ``plugin`` and its settings
+sys/external-keys/key/<config>/<key>    a key in it, and the mounts that may use the key
 """
 
 from __future__ import annotations
@@ -28,26 +28,28 @@ _log = logging.getLogger(__name__)
 
 _LONGEST = 16 << 10
 """Maximum size of settings, in bytes."""
-_MOST = 64  # plugins that are kept
-_LONG = 1.0  # seconds
+_MOST = 64
+_LONG = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class StoredKey:
     settings: Settings
-    mounts: Sequence[str] = field(default_factory=tuple)  # the paths of those that may use the key
+    mounts: Sequence[str] = field(default_factory=tuple)  # paths of the mounts that may use the key
 
 
 class ExternalKeys:
+    """Stores the external key configurations and keys of a namespace, and opens keys for mounts."""
+
     def __init__(self, prefix: str, host: Host) -> None:
-        """``prefix``: that of the namespace in the store."""
+        """Use ``prefix``, the namespace's storage prefix, for all entries."""
         self._configs, self._keys = f"{prefix}sys/external-keys/config/", f"{prefix}sys/external-keys/key/"
         self._host = host
         self._plugins: dict[bytes, KeySource] = {}
         self.close = host.close
 
     async def open(self, view: ReadView, mount: str, reference: str) -> ExternalKey:
-        """Return the key ``CONFIG:KEY`` for ``mount``. Raises InvalidRequest, also if the mount has no permission."""
+        """Return the key ``CONFIG:KEY`` for ``mount``. Raises InvalidRequest if it is unknown or not granted to it."""
         name, _, key = reference.partition(":")
         if not name or not key:
             raise InvalidRequest(
@@ -63,6 +65,7 @@ class ExternalKeys:
         return cast(ExternalKey, _Reported(reference, (await self._plugin(config)).key(stored.settings)))
 
     async def configs(self, view: ReadView, after: str, limit: int) -> Sequence[str]:
+        """List the names of the configurations."""
         return await view.list(self._configs, after, limit)
 
     async def config(self, view: ReadView, name: str) -> Settings | None:
@@ -70,7 +73,7 @@ class ExternalKeys:
         return None if raw is None else orjson.loads(raw)
 
     async def put_config(self, view: View, name: str, settings: Settings, *, verify: bool) -> None:
-        """Store a configuration. ``verify``: check first whether they can be used. Raises InvalidRequest."""
+        """Store a configuration, after testing it if ``verify`` is set. Raises InvalidRequest if it is invalid."""
         if not settings.get("plugin"):
             raise InvalidRequest('missing required field "plugin"')
         if verify:
@@ -84,6 +87,7 @@ class ExternalKeys:
         view.delete(self._configs + name)
 
     async def keys(self, view: ReadView, config: str, after: str, limit: int) -> Sequence[str]:
+        """List the names of a configuration's keys."""
         return await view.list(f"{self._keys}{config}/", after, limit)
 
     async def key(self, view: ReadView, config: str, name: str) -> StoredKey | None:
@@ -91,7 +95,7 @@ class ExternalKeys:
         return None if raw is None else from_stored(StoredKey, orjson.loads(raw))
 
     async def put_key(self, view: View, config: str, name: str, key: StoredKey, *, verify: bool) -> None:
-        """Store a key. ``verify``: check first whether it exists. Raises InvalidRequest."""
+        """Store a key, after checking that it exists if ``verify`` is set. Raises InvalidRequest if it is invalid."""
         settings = await self.config(view, config)
         if settings is None:
             raise InvalidRequest(f'config "{config}" does not exist')
@@ -103,21 +107,22 @@ class ExternalKeys:
         view.delete(f"{self._keys}{config}/{name}")
 
     async def _plugin(self, config: Settings) -> KeySource:
-        """Return the plugin for a configuration. They are kept, because they have connections, and remember that a PIN
-        was refused."""
-        known = orjson.dumps(config)
-        if known not in self._plugins:
+        """Return the plugin for a configuration. Plugins are cached: they hold connections and record a rejected
+        PIN.
+        """
+        cache_key = orjson.dumps(config)
+        if cache_key not in self._plugins:
             plugin = await asyncio.to_thread(load, config, self._host)
             if len(self._plugins) >= _MOST:
                 self._plugins.clear()
-            self._plugins.setdefault(known, plugin)
-        return self._plugins[known]
+            self._plugins.setdefault(cache_key, plugin)
+        return self._plugins[cache_key]
 
 
 class _Reported:
-    """A key whose errors are reported to clients. See ``ExternalKey``.
+    """Wraps an ``ExternalKey`` and converts its errors to InvalidRequest, so that clients see them.
 
-    After an error that took long to come, the key is not used again: the request may have many items.
+    After a slow failure, later calls fail immediately, because a batch request may have many items.
     """
 
     def __init__(self, reference: str, key: ExternalKey) -> None:
@@ -128,6 +133,7 @@ class _Reported:
         return partial(self._use, getattr(self._key, name))
 
     def _use(self, operation: Callable[..., bytes], *args: Any) -> bytes:
+        """Call a method of the key, converting StoreError to InvalidRequest."""
         if self._problem:
             raise InvalidRequest(self._problem)
         started = time.monotonic()
@@ -142,6 +148,7 @@ class _Reported:
 
 
 async def _tried(work: Callable[[], object]) -> None:
+    """Run a blocking check in a thread, converting StoreError to InvalidRequest."""
     try:
         await outside(work)
     except StoreError as error:
@@ -149,6 +156,7 @@ async def _tried(work: Callable[[], object]) -> None:
 
 
 def _dumped(value: Any) -> bytes:
+    """Serialize settings for storage. Raises InvalidRequest if they are too large."""
     raw = to_stored(value)
     if len(raw) > _LONGEST:
         raise InvalidRequest(f"the settings are too long: at most {_LONGEST} bytes")

@@ -19,14 +19,14 @@ _NAME = re.compile(r"[\w:-][\w.:-]*", re.ASCII)
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        found = texts(settings, _OF_CONFIG, _OF_CONFIG[:2])
-        if found["credentials"]:
-            parse_key(found["credentials"])
+        options = texts(settings, _OF_CONFIG, _OF_CONFIG[:2])
+        if options["credentials"]:
+            parse_key(options["credentials"])
         self._kms = CloudKms(
-            host.transport, server_credentials=host.server_credentials, credentials=found["credentials"],
-            endpoint=found["endpoint"],
+            host.transport, server_credentials=host.server_credentials, credentials=options["credentials"],
+            endpoint=options["endpoint"],
         )  # fmt: skip
-        self._place = "projects/{}/locations/{}".format(*_names(found["project"], found["region"]))
+        self._place = "projects/{}/locations/{}".format(*_names(options["project"], options["region"]))
 
     def key(self, settings: Settings) -> GoogleKey:
         ring, key, version = texts(settings, _OF_KEY, _OF_KEY[:2]).values()
@@ -36,10 +36,10 @@ class Plugin(KeySource):
 
 
 class GoogleKey:
-    """See ``ExternalKey``."""
+    """An ``ExternalKey`` in Google Cloud KMS."""
 
     def __init__(self, kms: CloudKms, name: str) -> None:
-        """``name``: the resource name of a version of a key."""
+        """Refer to the key version whose resource name is ``name``."""
         self._kms, self._name = kms, name
 
     def public_key(self) -> bytes:
@@ -65,7 +65,7 @@ class GoogleKey:
 
 
 def _names(*names: str) -> tuple[str, ...]:
-    """Return ``names`` if they can be parts of a resource name. Raises InvalidRequest."""
+    """Return ``names`` if they are valid segments of a resource name. Raises InvalidRequest otherwise."""
     for name in names:
         if not _NAME.fullmatch(name):
             raise InvalidRequest(f"{name[:64]!r} is not a name in Google Cloud")

@@ -23,27 +23,27 @@ _OF_TOKEN, _OF_KEY = ("lib", "pin", "serial", "slot", "token_label"), ("id", "la
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        found = texts(settings, _OF_TOKEN)
-        if (lib := found["lib"]) not in host.libraries:
+        options = texts(settings, _OF_TOKEN)
+        if (lib := options["lib"]) not in host.libraries:
             raise InvalidRequest(
                 f'lib must be the name of a kms_library "pkcs11" in the server\'s configuration: {lib!r}'
             )
-        slot, label, serial = found["slot"], found["token_label"], found["serial"]
+        slot, label, serial = options["slot"], options["token_label"], options["serial"]
         if not (serial or slot or label):
             raise InvalidRequest("one of token_label, serial and slot is required")
         try:
             number = int(slot, 0) if slot else None
         except ValueError:
             raise InvalidRequest(f"slot must be a number, not {slot!r}") from None
-        self._token = Pkcs11Token(host.libraries[lib], found["pin"], slot=number, label=label, serial=serial)
+        self._token = Pkcs11Token(host.libraries[lib], options["pin"], slot=number, label=label, serial=serial)
 
     def check(self) -> None:
         with self._token.session():
             pass
 
     def key(self, settings: Settings) -> Pkcs11Key:
-        found = texts(settings, _OF_KEY)
-        id_, label = found["id"], found["label"]
+        options = texts(settings, _OF_KEY)
+        id_, label = options["id"], options["label"]
         if not id_ and not label:
             raise InvalidRequest("id or label is required")
         try:
@@ -53,7 +53,7 @@ class Plugin(KeySource):
 
 
 class Pkcs11Key:
-    """See ``ExternalKey``."""
+    """An ``ExternalKey`` in a PKCS #11 token."""
 
     def __init__(self, token: Pkcs11Token, id_: bytes, label: str) -> None:
         self._token, self._id, self._label = token, id_, label
@@ -106,9 +106,10 @@ class Pkcs11Key:
             parameter = (*HASHES["sha256"][1:], None)
             return bytes(key.decrypt(ciphertext, mechanism=Mechanism.RSA_PKCS_OAEP, mechanism_param=parameter))
 
-    def _find(self, session: Session, of: ObjectClass) -> Any:
+    def _find(self, session: Session, object_class: ObjectClass) -> Any:
+        """Return the token's object of this class with the key's label and ID. Raises NoSuchKey if there is none."""
         try:
-            return session.get_key(object_class=of, label=self._label or None, id=self._id or None)
+            return session.get_key(object_class=object_class, label=self._label or None, id=self._id or None)
         except NoSuchKey:
-            what = of.name.lower().replace("_", " ")
-            raise NoSuchKey(f"the token has no {what} {self._label or self._id.hex()!r}") from None
+            class_name = object_class.name.lower().replace("_", " ")
+            raise NoSuchKey(f"the token has no {class_name} {self._label or self._id.hex()!r}") from None

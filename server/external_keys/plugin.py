@@ -1,4 +1,4 @@
-"""Plugins reach the keys of a configuration, each those of one kind of module or service."""
+"""The interface of external key plugins. Each plugin accesses the keys in one kind of HSM or KMS."""
 
 from __future__ import annotations
 
@@ -23,61 +23,72 @@ T = TypeVar("T")
 Settings = Mapping[str, Any]
 
 NAMES = ("awskms", "azurekeyvault", "gcpckms", "pkcs11", "transit")
-"""Plugins are in the modules of this package with these names, each as its class ``Plugin``."""
+"""The plugin names. Each is a module of this package that defines a class ``Plugin``."""
 
 _SENT_TO = {
     "awskms": ("endpoint", "secret_key"), "azurekeyvault": ("resource", "client_secret"),
     "gcpckms": ("endpoint", "credentials"), "transit": ("address", "token"),
 }  # fmt: skip
-"""By plugin: the setting that names a server, and the secret with which requests there are made."""
+"""For each plugin, the setting that names a server and the setting with the secret that is sent to it."""
 
 SECONDS = 5.0
-"""Time limit for a connection to a service, and for its answer. Clients are waiting."""
+"""The timeout for connecting to a service and for its response. It is short because a client is waiting."""
 
 
 class Host:
-    """What plugins may use of the server. Create it in the server's event loop."""
+    """The server resources that plugins may use. Create it in the server's event loop."""
 
     def __init__(self, libraries: Mapping[str, str], *, server_credentials: bool) -> None:
-        """``libraries``: paths of PKCS #11 libraries by name. Only the server's configuration can add one, because its
-        code runs in the server. ``server_credentials``: whether plugins may use the server's own credentials for a
-        cloud, if the settings have none."""
+        """Create the host.
+
+        ``libraries`` maps names to the paths of PKCS #11 libraries. Only the server's configuration can add one,
+        because its code runs in the server process. ``server_credentials`` is whether plugins may use the server's own
+        cloud credentials if their settings have none.
+        """
         self.libraries, self.server_credentials = libraries, server_credentials
         self._loop = asyncio.get_running_loop()
-        self._clients: dict[str, HttpClient] = {}  # by the certificates that they trust
+        self._clients: dict[str, HttpClient] = {}  # by trusted CA certificates
 
     @cached_property
     def transport(self) -> Transport:
-        """How to send requests to services, in threads."""
-        from ...storage.seals.rest import Transport  # a server without such keys does not need it
+        """The transport through which worker threads send requests to services."""
+        from ...storage.seals.rest import Transport  # imported only if such keys are used
 
         return Transport(self._client, self._wait)
 
     def _client(self, trusted: str) -> HttpClient:
+        """Return the shared HTTP client that trusts the CA certificates ``trusted``."""
         return self._clients.setdefault(trusted, HttpClient(trusted))
 
     def _wait(self, request: Coroutine[Any, Any, T]) -> T:
-        """Wait in a thread. The event loop keeps the connections to the service open."""
+        """Run a request on the event loop, which keeps connections open, and block the calling thread until it is
+        done.
+        """
         return asyncio.run_coroutine_threadsafe(request, self._loop).result()
 
     async def close(self) -> None:
-        for each in self._clients.values():
-            await each.close()
+        for client in self._clients.values():
+            await client.close()
 
 
 class KeySource:
-    """Base class of plugins. They are created with the settings of a configuration and a Host, and raise InvalidRequest
-    if the settings are wrong."""
+    """The base class of plugins.
+
+    A plugin is created with a configuration's settings and a ``Host``, and raises InvalidRequest if the settings are
+    invalid.
+    """
 
     def check(self) -> None:
-        """Wait for the module, if this shows whether the settings are right: a service allows requests by key. Raises
-        StoreError."""
+        """Verify the settings by contacting the HSM, which blocks. Raises StoreError if that fails.
+
+        The default does nothing, because a KMS authorizes requests per key, so there is nothing to test without one.
+        """
 
     @abstractmethod
     def key(self, settings: Settings) -> ExternalKey:
-        """Return the key with these settings, without waiting. Its methods also raise StoreError.
+        """Return the key with these settings, without contacting the service. The key's methods may raise StoreError.
 
-        Raises InvalidRequest if the settings are wrong.
+        Raises InvalidRequest if the settings are invalid.
         """
 
 
@@ -94,23 +105,28 @@ def load(config: Settings, host: Host) -> KeySource:
 
 
 def check_moved(old: Settings, changes: Settings) -> None:
-    """Raise InvalidRequest if a request changes where a stored secret is sent, but does not contain the secret.
-    Otherwise, everybody who may change the configuration could have the secret sent to a server of their own."""
-    for address, secret in _SENT_TO.values():  # of all plugins, since one request can change it, and another back
+    """Raise InvalidRequest if a request changes where a stored secret is sent without supplying the secret again.
+
+    Otherwise, anyone who can update the configuration could have the secret sent to their own server.
+    """
+    for address, secret in _SENT_TO.values():  # all plugins: the plugin could be switched and then switched back
         if old.get(secret) and changes.get(address, old.get(address)) != old.get(address) and not changes.get(secret):
             raise InvalidRequest(
                 f"{address} has changed: the same request must also contain {secret}, which is sent there"
             )
 
 
-def texts(settings: Settings, known: Sequence[str], required: Sequence[str] = ()) -> dict[str, str]:
-    """Return all ``known`` settings as text, those that are missing as empty text. Raises InvalidRequest."""
-    if unknown := settings.keys() - set(known):
-        raise InvalidRequest(f"unknown setting {min(unknown)[:64]!r}: use {', '.join(known)}")
-    found = {name: "" if settings.get(name) is None else str(settings[name]) for name in known}
-    if missing := [name for name in required if not found[name]]:
+def texts(settings: Settings, allowed: Sequence[str], required: Sequence[str] = ()) -> dict[str, str]:
+    """Return all ``allowed`` settings as strings, with an empty string for each missing one.
+
+    Raises InvalidRequest if a setting is unknown or a ``required`` one is missing.
+    """
+    if unknown := settings.keys() - set(allowed):
+        raise InvalidRequest(f"unknown setting {min(unknown)[:64]!r}: use {', '.join(allowed)}")
+    values = {name: "" if settings.get(name) is None else str(settings[name]) for name in allowed}
+    if missing := [name for name in required if not values[name]]:
         raise InvalidRequest(f"missing required parameter {missing[0]!r}")
-    return found
+    return values
 
 
 def encoded(raw: bytes) -> str:
@@ -118,5 +134,5 @@ def encoded(raw: bytes) -> str:
 
 
 def associated(data: bytes) -> dict[str, str]:
-    """Associated data for services that authenticate texts with a name."""
+    """Return associated data as a named base64 field, as services expect it, or an empty mapping if there is none."""
     return {"associated_data": encoded(data)} if data else {}

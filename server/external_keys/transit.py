@@ -23,18 +23,18 @@ _OF_KEY = ("name", "version")
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        found = texts(settings, _OF_CONFIG, ["token", "address"])
+        options = texts(settings, _OF_CONFIG, ["token", "address"])
         context = None
         try:
-            if found["address"].lower().startswith("https://"):
-                insecure = parse_bool(found["tls_skip_verify"] or "false")
-                context = client_context(found["tls_ca_cert_bytes"], insecure=insecure)
+            if options["address"].lower().startswith("https://"):
+                insecure = parse_bool(options["tls_skip_verify"] or "false")
+                context = client_context(options["tls_ca_cert_bytes"], insecure=insecure)
         except ValueError as error:  # also of the ssl module
             raise InvalidRequest(f"the settings for TLS are not valid: {error}") from None
-        self._mount = quote((found["mount_path"] or "transit").strip("/"))
+        self._mount = quote((options["mount_path"] or "transit").strip("/"))
         self._server = VaultClient(
-            found["address"], found["token"], namespace=found["namespace"], context=context,
-            server_name=found["tls_server_name"],
+            options["address"], options["token"], namespace=options["namespace"], context=context,
+            server_name=options["tls_server_name"],
         )  # fmt: skip
 
     def key(self, settings: Settings) -> TransitKey:
@@ -45,26 +45,26 @@ class Plugin(KeySource):
 
 
 class TransitKey:
-    """See ``ExternalKey``."""
+    """An ``ExternalKey`` in the transit engine of another server."""
 
     def __init__(self, server: VaultClient, mount: str, name: str, version: int) -> None:
         self._server, self._mount, self._name, self._version = server, mount, name, version
 
     def public_key(self) -> bytes:
-        answer: Any = self._server.ask("GET", f"{self._mount}/keys/{self._name}")
+        response: Any = self._server.ask("GET", f"{self._mount}/keys/{self._name}")
         try:
-            shown = answer["data"]["keys"][str(self._version)]
-            if isinstance(shown, int):  # a symmetric key has only a time of creation
+            key_version = response["data"]["keys"][str(self._version)]
+            if isinstance(key_version, int):  # a symmetric key has only a creation time
                 return b""
-            public = load_pem_public_key(shown["public_key"].encode())
+            public = load_pem_public_key(key_version["public_key"].encode())
         except (AttributeError, LookupError, TypeError, ValueError):
             raise StoreError(f"the transit engine has no AES, RSA or EC key with version {self._version}") from None
         return public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
         name = hash_ if hash_.startswith(("sha1", "sha3-")) else hash_.replace("sha", "sha2-")
-        how = {"signature_algorithm": padding, "salt_length": "hash"} if padding else {}
-        return self._use("sign", "signature", input=encoded(digest), prehashed=True, hash_algorithm=name, **how)
+        rsa_options = {"signature_algorithm": padding, "salt_length": "hash"} if padding else {}
+        return self._use("sign", "signature", input=encoded(digest), prehashed=True, hash_algorithm=name, **rsa_options)
 
     def encrypt(self, plaintext: bytes, associated_data: bytes) -> bytes:
         return self._use("encrypt", "ciphertext", plaintext=encoded(plaintext), **associated(associated_data))
@@ -77,11 +77,11 @@ class TransitKey:
         return self.decrypt(ciphertext, b"")
 
     def _use(self, operation: str, result: str, **body: Any) -> bytes:
-        """Return the field ``result`` of the answer, without the version that ciphertexts and signatures begin with."""
+        """Call a transit operation, and return the decoded response field ``result`` without its version prefix."""
         if operation != "decrypt":
             body["key_version"] = self._version
-        answer: Any = self._server.ask("PUT", f"{self._mount}/{operation}/{self._name}", body)
+        response: Any = self._server.ask("PUT", f"{self._mount}/{operation}/{self._name}", body)
         try:
-            return base64text.strict(answer["data"][result].rpartition(":")[2])
+            return base64text.strict(response["data"][result].rpartition(":")[2])
         except (AttributeError, LookupError, TypeError, ValueError):
             raise StoreError(f"the answer of the transit engine has no {result}") from None

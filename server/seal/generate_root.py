@@ -1,5 +1,7 @@
-"""Generates a root token for people with enough key shares: ``sys/generate-root/*``, ``sys/decode-token``, and
-OpenBao's ``sys/generate-root-token/*``, whose answers have fewer fields (``token_shape``)."""
+"""Generates a root token from a quorum of key shares: ``sys/generate-root/*`` and ``sys/decode-token``.
+
+Also implements OpenBao's ``sys/generate-root-token/*``, whose responses have fewer fields (``to_openbao_format``).
+"""
 
 from __future__ import annotations
 
@@ -47,30 +49,34 @@ class GenerateRoot:
         return _status(self._attempt, (await self._core.required_config()).threshold)
 
     async def init(self, otp: str = "", pgp_key: str = "") -> dict[str, Any]:
-        """Handle ``PUT .../attempt``: start an attempt. The token will be XORed with ``otp``, or encrypted with
-        ``pgp_key``. Without either, an OTP is generated. Only this answer contains it."""
+        """Handle ``PUT .../attempt``: start an attempt.
+
+        The token will be XORed with ``otp``, or encrypted with ``pgp_key``. If neither is given, an OTP is generated,
+        which only this response contains.
+        """
         if otp and len(otp.encode()) != OTP_LENGTH:
             raise InvalidRequest("OTP string has incorrect length")
-        key, made = None, ""
+        key, generated_otp = None, ""
         if not otp and pgp_key:
             try:
                 key = PgpKey(pgp_key)
             except InvalidRequest as error:
                 raise InvalidRequest(f"error parsing PGP key: {error}") from None
         elif not otp:
-            otp = made = "".join(secrets.choice(_ALPHABET) for _ in range(OTP_LENGTH))
+            otp = generated_otp = "".join(secrets.choice(_ALPHABET) for _ in range(OTP_LENGTH))
         if self._attempt is not None:
             raise InvalidRequest("root generation already in progress")
         self._attempt = _Attempt(str(uuid4()), otp, key)
-        return await self.status() | {"otp": made}
+        return await self.status() | {"otp": generated_otp}
 
     def cancel(self) -> None:
         """Cancel the attempt, if there is one: ``DELETE .../attempt``."""
         self._attempt = None
 
     async def update(self, key: str = "", nonce: str = "") -> dict[str, Any]:
-        """Handle ``PUT .../update``: add a key share. After the last required share, the answer contains
-        ``encoded_token``."""
+        """Handle ``PUT .../update``: add a key share. After the last required one, the response has
+        ``encoded_token``.
+        """
         share = decode_share(key)
         async with self._core.unsealed():
             attempt = self._attempt
@@ -81,15 +87,18 @@ class GenerateRoot:
             required = (await self._core.required_config()).threshold
             if attempt.collector.progress < required:
                 return await self.status()
-            reading = "unable to retrieve stored keys" if self._core.by_shares else "recovery key verification failed"
+            failure_message = (
+                "unable to retrieve stored keys" if self._core.by_shares else "recovery key verification failed"
+            )
             secret = attempt.collector.combine(f"{_ABORTED}: failed to compute combined key")
-            await self._core.authorize(secret, f"{_ABORTED}: unable to authenticate: {reading}")
+            await self._core.authorize(secret, f"{_ABORTED}: unable to authenticate: {failure_message}")
             encoded = await self._token(attempt)
             if self._attempt is attempt:  # a new attempt may have started meanwhile
                 self._attempt = None
             return _status(attempt, required, encoded)
 
     async def _token(self, attempt: _Attempt) -> str:
+        """Create a root token, and return it encoded with the attempt's PGP key or OTP. Revoke it if encoding fails."""
         hooks = self._core.hooks
         token = await hooks.create_root_token()
         try:
@@ -107,7 +116,7 @@ def encode_token(token: str, otp: str) -> str:
 
 
 def decode_token(encoded_token: str = "", otp: str = "") -> dict[str, str]:
-    """Handle ``sys/decode-token``. Raises InvalidRequest."""
+    """Handle ``sys/decode-token``: decode a root token with its OTP. Raises InvalidRequest if either is invalid."""
     if not encoded_token or not otp:
         raise InvalidRequest("provided 'encoded_token' or 'otp' is empty")
     try:
@@ -118,8 +127,11 @@ def decode_token(encoded_token: str = "", otp: str = "") -> dict[str, str]:
 
 
 def token_shape(status: Mapping[str, Any], *, update: bool) -> dict[str, Any]:
-    """Convert an answer of ``GenerateRoot`` to the format of ``sys/generate-root-token/*``. After ``update`` it has no
-    OTP fields, otherwise it has no token. Without an attempt, it has no nonce and no fingerprint."""
+    """Convert a ``GenerateRoot`` response to the format of ``sys/generate-root-token/*``.
+
+    The response to an ``update`` has no OTP fields, and the others have no token. Without an attempt, there is no nonce
+    and no fingerprint.
+    """
     dropped = {"encoded_root_token", *(("otp", "otp_length") if update else ("encoded_token",))}
     if not status["started"]:
         dropped |= {"nonce", "pgp_fingerprint"}
@@ -135,6 +147,7 @@ def _xor(left: bytes, right: bytes) -> bytes:
 
 
 def _status(attempt: _Attempt | None, required: int, encoded: str = "") -> dict[str, Any]:
+    """Build the status response for an attempt. ``encoded`` is the encoded token once the attempt is complete."""
     attempt = attempt or _Attempt("", "", None)
     return {
         "nonce": attempt.nonce,

@@ -22,7 +22,7 @@ from .unseal import SealCore
 
 @dataclass(frozen=True, slots=True)
 class ExistingKey:
-    """An unseal key or recovery key of which people already have shares."""
+    """An unseal key or recovery key whose shares operators already hold."""
 
     key: bytes
     config: ShareConfig
@@ -68,9 +68,9 @@ async def initialize(
         "recovery_threshold": recovery_threshold,
         "recovery_pgp_keys": recovery_pgp_keys,
     }
-    refused = ",".join(name for name, value in (recovery if core.by_shares else shamir).items() if value)
-    if refused:
-        raise InvalidRequest(f"parameters {refused} not applicable to seal type {core.mechanism.type}")
+    inapplicable = ",".join(name for name, value in (recovery if core.by_shares else shamir).items() if value)
+    if inapplicable:
+        raise InvalidRequest(f"parameters {inapplicable} not applicable to seal type {core.mechanism.type}")
     if existing is not None:
         config, keys = existing.config, list[PgpKey]()
     elif core.by_shares:
@@ -87,7 +87,7 @@ async def initialize(
         if core.hooks.on_initialize is not None:
             await core.hooks.on_initialize()
         was_empty = not await core.physical.list("", limit=1)
-        answer = await _create_keys(core, config, keys, entries, existing)
+        response = await _create_keys(core, config, keys, entries, existing)
         try:
             await core.hooks.on_unseal(core.barrier)
             token = await core.hooks.create_root_token() if with_token else ""
@@ -99,34 +99,37 @@ async def initialize(
             raise
         if core.by_shares and not stay_open:
             await core.close_barrier()
-        return answer | {"root_token": token}
+        return response | {"root_token": token}
 
 
 async def _create_keys(
-    core: SealCore, config: ShareConfig, keys: list[PgpKey], more: Mapping[str, bytes], existing: ExistingKey | None
+    core: SealCore,
+    config: ShareConfig,
+    keys: list[PgpKey],
+    extra_entries: Mapping[str, bytes],
+    existing: ExistingKey | None,
 ) -> dict[str, Any]:
-    """Store the first keys, which opens the barrier. Returns the new shares in the API's format."""
+    """Generate and store the initial keys, which unseals the barrier, and return the new shares in API format."""
     root_key = os.urandom(KEY_SIZE)
     shared_key = os.urandom(KEY_SIZE) if existing is None else existing.key
     shares = deal(shared_key, config, keys) if config.shares and existing is None else []
-    raw, entries = {SEAL_CONFIG: core.root_key.dump_config(config)}, dict(more)
+    raw, entries = {SEAL_CONFIG: core.root_key.dump_config(config)}, dict(extra_entries)
     if core.by_shares:
         raw[STORED_ROOT] = await ShamirSeal(shared_key).wrap(root_key)
         entries[SHAMIR_KEY] = shared_key
-        answer: dict[str, Any] = shown(shares)
+        response: dict[str, Any] = shown(shares)
     else:
         raw[STORED_ROOT] = await core.mechanism.wrap(root_key)
-        answer = shown([])
+        response = shown([])
         if config.shares:
             raw[RECOVERY_KEY] = await core.mechanism.wrap(shared_key)
-            answer |= {f"recovery_{name}": texts for name, texts in shown(shares).items()}
+            response |= {f"recovery_{name}": encoded for name, encoded in shown(shares).items()}
     await core.barrier.initialize(root_key, core.clock.time(), raw, entries)
-    return answer
+    return response
 
 
 async def _undo(core: SealCore, was_empty: bool) -> None:
-    """Remove the new entries, because nobody has the keys for them. If the store was empty before, remove
-    everything."""
+    """Roll back a failed initialization, whose keys nobody has. If the store was empty before, delete everything."""
     keys = [KEYRING, ROOT, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY]
     if was_empty:
         keys += await leaves(core.physical, "")

@@ -1,5 +1,7 @@
-"""Replaces keys and their shares: ``sys/rekey/*``, ``sys/rekey-recovery-key/*``, and OpenBao's ``sys/rotate/root/*``
-and ``sys/rotate/recovery/*``. The latter two only differ in the format of their answers (``rotate_status``)."""
+"""Replaces keys and their shares: ``sys/rekey/*`` and ``sys/rekey-recovery-key/*``.
+
+OpenBao's ``sys/rotate/root/*`` and ``sys/rotate/recovery/*`` differ only in their response format (``rotate_status``).
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,7 @@ _KEEP_BOTH = (
     " either of them."
 )
 _NONCE_SECONDS = 600.0
-"""Afterwards, an operation can be cancelled without its nonce, so that a forgotten one does not prevent others."""
+"""After this time, an operation can be cancelled without its nonce, so that an abandoned one does not block others."""
 
 
 @dataclass(slots=True)
@@ -50,10 +52,11 @@ class _Operation:
 
 
 class Rekey:
-    """Replacement of a key. There is at most one operation at a time. It is kept in memory, and sealing cancels it.
+    """The rekey workflow. At most one operation runs at a time. It is kept in memory, and sealing cancels it.
 
-    ``barrier``: replaces the shares of a ``shamir`` seal. Other seals have no such shares: there, recovery shares
-    authorize a new root key. ``recovery``: replaces the recovery shares, authorized by the current ones.
+    The kind ``barrier`` replaces the shares of a ``shamir`` seal. Other seals have no unseal shares, so there the
+    recovery shares authorize a new root key. The kind ``recovery`` replaces the recovery shares, authorized by the
+    current ones.
     """
 
     def __init__(self, core: SealCore, kind: Literal["barrier", "recovery"]) -> None:
@@ -68,7 +71,7 @@ class Rekey:
         are the threshold and the number of the new shares."""
         self.check_supported()
         operation = self._operation or _Operation("", 0.0, ShareConfig(0, 0), [], backup=False, verify=False)
-        answer = {
+        response = {
             "nonce": operation.nonce,
             "started": self._operation is not None,
             "t": operation.config.threshold,
@@ -80,8 +83,8 @@ class Rekey:
             "verification_required": operation.verify,
         }
         if operation.verify_nonce:
-            answer["verification_nonce"] = operation.verify_nonce
-        return answer
+            response["verification_nonce"] = operation.verify_nonce
+        return response
 
     async def init(
         self,
@@ -95,8 +98,8 @@ class Rekey:
     ) -> dict[str, Any]:
         """Handle ``PUT .../init``: start an operation, and return its status.
 
-        ``by_token``: whether a policy allows the operation. If there are no recovery shares yet, this is sufficient,
-        and the answer contains the first ones.
+        ``by_token`` is whether the request was authorized by a token's policies. If there are no recovery shares yet,
+        that is sufficient, and the response contains the first shares.
         """
         self.check_supported()
         if backup and not pgp_keys:
@@ -121,7 +124,7 @@ class Rekey:
                 try:
                     return await self._deal(operation)
                 except BaseException:
-                    self.cancel()  # no share could complete it
+                    self.cancel()  # there are no shares that could complete it
                     raise
         return await self.status()
 
@@ -130,7 +133,9 @@ class Rekey:
         self._operation = None
 
     def cancel_named(self, nonce: str, *, needs_nonce: bool) -> None:
-        """Handle ``DELETE .../init``. With a nonce, cancel only the operation that has it. Raises InvalidRequest."""
+        """Handle ``DELETE .../init``: cancel the operation. Raises InvalidRequest if the nonce is wrong or is
+        required.
+        """
         operation = self._operation
         if operation is None:
             return
@@ -160,8 +165,8 @@ class Rekey:
             operation.collector.add_new(share, "generation")
             if operation.collector.progress < (await self._core.required_config()).threshold:
                 return await self.status()
-            reading = "failed to read root key" if self._core.by_shares else "recovery key verification failed"
-            await self._core.authorize(operation.collector.combine("failed to compute root key"), reading)
+            failure_message = "failed to read root key" if self._core.by_shares else "recovery key verification failed"
+            await self._core.authorize(operation.collector.combine("failed to compute root key"), failure_message)
             return await self._deal(operation)
 
     async def verify_status(self) -> dict[str, Any]:
@@ -180,8 +185,8 @@ class Rekey:
             if operation.collector.progress < operation.config.threshold:
                 return _verify_status(operation)
             try:
-                given = operation.collector.combine("failed to compute key for verification")
-                if not hmac.compare_digest(given, operation.secret):
+                combined = operation.collector.combine("failed to compute key for verification")
+                if not hmac.compare_digest(combined, operation.secret):
                     raise InvalidRequest("rekey verification failed; incorrect key shares supplied")
             except InvalidRequest:
                 self._restart_verification(operation)
@@ -202,8 +207,8 @@ class Rekey:
         stored = await self._core.physical.get(self._backup_at)
         if stored is None:
             raise InvalidRequest("no backed-up keys found")
-        answer: dict[str, Any] = orjson.loads(self._core.barrier.decrypt(self._backup_at, stored))
-        return answer
+        response: dict[str, Any] = orjson.loads(self._core.barrier.decrypt(self._backup_at, stored))
+        return response
 
     async def delete_backup(self) -> None:
         """Handle ``DELETE .../backup``."""
@@ -211,17 +216,19 @@ class Rekey:
 
     @property
     def _without_shares(self) -> bool:
+        """Whether this rekey produces no shares, which is the case for the barrier key under auto-unseal."""
         return self._kind == "barrier" and not self._core.by_shares
 
     def check_supported(self) -> None:
-        """Raise InvalidRequest if the seal has no such shares."""
+        """Raise InvalidRequest for a recovery rekey with a Shamir seal, which has no recovery shares."""
         if self._kind == "recovery" and self._core.by_shares:
             raise InvalidRequest("recovery rekeying not supported")
 
-    def _begun(self, otherwise: str = "no rekey configuration found") -> _Operation:
+    def _begun(self, message: str = "no rekey configuration found") -> _Operation:
+        """Return the operation in progress. Raises InvalidRequest with ``message`` if there is none."""
         self.check_supported()
         if self._operation is None:
-            raise InvalidRequest(otherwise)
+            raise InvalidRequest(message)
         return self._operation
 
     def _restart_verification(self, operation: _Operation) -> None:
@@ -229,10 +236,11 @@ class Rekey:
         operation.verify_nonce = str(uuid4())
 
     async def _deal(self, operation: _Operation) -> dict[str, Any]:
+        """Generate the new key and return its shares. Activate the key now, unless verification is required."""
         secret = os.urandom(KEY_SIZE)
         shares = [] if self._without_shares else deal(secret, operation.config, operation.pgp_keys)
         entries = {self._backup_at: _backup(operation, shares)} if operation.backup else {}
-        answer = {
+        response = {
             "nonce": operation.nonce,
             "complete": True,
             **shown(shares),
@@ -249,16 +257,17 @@ class Rekey:
                     if not shares:
                         raise
                     self.cancel()
-                    answer["warnings"] = [f"{unknown.cause}. {_KEEP_BOTH}"]
-                return answer
+                    response["warnings"] = [f"{unknown.cause}. {_KEEP_BOTH}"]
+                return response
             await self._core.physical.commit(self._encrypted(entries))
         except BaseException:
             operation.secret = b""
             raise
         operation.verify_nonce = str(uuid4())
-        return answer | {"verification_nonce": operation.verify_nonce}
+        return response | {"verification_nonce": operation.verify_nonce}
 
     async def _put_in_force(self, operation: _Operation, entries: Mapping[str, bytes]) -> None:
+        """Store the operation's new key together with ``entries``, and finish the operation."""
         core = self._core
         if self._without_shares:
             await core.root_key.replace()
@@ -279,14 +288,14 @@ class Rekey:
 
 
 def rotate_status(status: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert an answer of ``Rekey.status``, ``init`` or ``update`` to the format of ``sys/rotate/root/*``."""
-    answer = {"verification_nonce": "", **status}
-    if "complete" not in answer:
-        if not answer["started"]:
-            return {name: answer[name] for name in ("started", "t", "n", "required")}
-        if answer["pgp_fingerprints"] is None:
-            del answer["pgp_fingerprints"], answer["backup"]
-    return answer
+    """Convert a response of ``Rekey.status``, ``init`` or ``update`` to the format of ``sys/rotate/root/*``."""
+    response = {"verification_nonce": "", **status}
+    if "complete" not in response:
+        if not response["started"]:
+            return {name: response[name] for name in ("started", "t", "n", "required")}
+        if response["pgp_fingerprints"] is None:
+            del response["pgp_fingerprints"], response["backup"]
+    return response
 
 
 def _verify_status(operation: _Operation) -> dict[str, Any]:
@@ -300,8 +309,9 @@ def _verify_status(operation: _Operation) -> dict[str, Any]:
 
 
 def _backup(operation: _Operation, shares: Sequence[bytes]) -> bytes:
-    found: dict[str, dict[str, list[str]]] = {"keys": {}, "keys_base64": {}}
+    """Serialize the PGP-encrypted shares for the backup, grouped by key fingerprint."""
+    backup: dict[str, dict[str, list[str]]] = {"keys": {}, "keys_base64": {}}
     for key, share in zip(operation.pgp_keys, shares, strict=True):
-        for name, texts in shown([share]).items():
-            found[name].setdefault(key.fingerprint, []).extend(texts)
-    return orjson.dumps({"nonce": operation.nonce, **found})
+        for name, encoded in shown([share]).items():
+            backup[name].setdefault(key.fingerprint, []).extend(encoded)
+    return orjson.dumps({"nonce": operation.nonce, **backup})

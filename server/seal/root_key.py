@@ -27,20 +27,23 @@ _log = logging.getLogger(__name__)
 SEAL_CONFIG = "core/seal-config"  # plain JSON with the type of the seal and the number of key shares
 STORED_ROOT = "core/stored-root"  # the root key, wrapped by the seal
 SHAMIR_KEY = "core/shamir-key"  # the unseal key, for ``shamir`` only
-"""It is encrypted by the barrier, so that an unsealed server can replace the root key without asking for shares."""
-RECOVERY_KEY = "core/recovery-key"  # what the recovery shares give together, wrapped by the seal; for other seals only
+"""It is encrypted by the barrier, so that an unsealed server can replace the root key without requiring shares."""
+RECOVERY_KEY = "core/recovery-key"  # the combined recovery shares, wrapped by the seal; auto-unseal only
 BEFORE_UNSEALING = frozenset({KEYRING, SEAL_CONFIG, STORED_ROOT, RECOVERY_KEY, LEADER_ADDRESS})
 """Entries that a sealed server reads. They are not encrypted with the barrier's keyring."""
 _EXAMINED_SECONDS = 600.0
 
 
 class WrongShares(InvalidRequest):
-    """The shares can be combined, but the result is not the right key."""
+    """The shares can be combined, but do not produce the right key."""
 
 
 class RootKey:
-    """The stored root key. ``seal`` is the configured seal. ``leaving`` has the seals that the configuration marks as
-    disabled, and that ``seal`` is to replace."""
+    """The stored root key.
+
+    ``seal`` is the configured seal. ``disabled_seals`` are those that the configuration marks as disabled, and that
+    ``seal`` is to replace in a seal migration.
+    """
 
     def __init__(
         self,
@@ -52,20 +55,24 @@ class RootKey:
     ) -> None:
         self.seal = seal
         self.by_shares = isinstance(seal, ShamirSeal)
-        """Whether people have shares of the unseal key, and not recovery shares."""
+        """Whether the configured seal is Shamir, so that operators hold unseal key shares rather than recovery
+        shares.
+        """
         self._physical, self._barrier = physical, barrier
         self._leaving = leaving
         self._clock = clock
-        self._found: tuple[bytes, ServerSeal] | None = None  # wrapped root key, and which of two seals has wrapped it
-        self._examined = -math.inf  # when every seal was last reached
+        self._found: tuple[bytes, ServerSeal] | None = None  # cache: a wrapped root key and the seal that wrapped it
+        self._examined = -math.inf  # when all seals were last reachable
         self._complete = True
-        self.failing: dict[str, float] = {}  # by the names of seals that cannot open the server now: since when
+        self.failing: dict[str, float] = {}  # the time since which each failing seal has failed, by name
         self.on_unseal_key: Callable[[bytes], Awaitable[None]] | None = None
-        """Called with each unseal key that people give or get, before it is used. A dev server keeps it."""
+        """Called with each unseal key that is submitted or generated, before it is used. A dev server saves it."""
 
     async def config(self) -> ShareConfig | None:
-        """Return the number of key shares. If the seal opens the server automatically, these are recovery shares, or 0
-        of 0 if there are none. None before initialization."""
+        """Return the share configuration, or None before initialization.
+
+        With auto-unseal, it describes the recovery shares, and is 0 of 0 if there are none.
+        """
         stored = await self._physical.get(SEAL_CONFIG)
         if stored is None:
             return None
@@ -73,34 +80,38 @@ class RootKey:
         return ShareConfig(config["shares"], config["threshold"])
 
     def dump_config(self, config: ShareConfig) -> bytes:
+        """Serialize the seal type and share configuration, as stored at ``SEAL_CONFIG``."""
         return orjson.dumps(
             {"version": 1, "type": self.seal.type, "shares": config.shares, "threshold": config.threshold}
         )
 
-    # Which seal has the root key
+    # Determining which seal wrapped the root key
 
     async def is_left(self) -> bool:
-        """Whether the root key is wrapped by another seal than the configured one. Raises InvalidRequest if that seal
-        is not configured, and StoreError if this depends on a seal that cannot be reached."""
+        """Return whether the root key is wrapped by a seal other than the configured one.
+
+        Raises InvalidRequest if that seal is not configured, and StoreError if the result depends on an unreachable
+        seal.
+        """
         return await self._holder() is not self.seal
 
     async def is_by_shares(self) -> bool:
-        """Whether the root key is wrapped by the unseal key, which people have in shares, whatever the configuration
-        says."""
+        """Return whether the root key is currently wrapped by a Shamir seal, regardless of the configuration."""
         return isinstance(await self._holder(), ShamirSeal)
 
     async def migrates(self) -> bool:
-        """Like ``is_left``, but without contacting a seal. Returns False if the answer is not known."""
+        """Return the result of ``needs_migration`` without contacting a seal, or False if it is not known."""
         try:
-            holders = await self._possible()
+            candidates = await self._possible()
         except (InvalidRequest, StoreError):
             return False
-        if len(holders) == 2:
-            found = self._found
-            return found is not None and found[0] == await self._stored() and found[1] is not self.seal
-        return holders[0] is not self.seal
+        if len(candidates) == 2:
+            cached = self._found
+            return cached is not None and cached[0] == await self._stored() and cached[1] is not self.seal
+        return candidates[0] is not self.seal
 
     async def _holder(self) -> ServerSeal:
+        """Return the seal that wrapped the root key. If two are possible, try to unwrap it and cache the result."""
         first, *others = await self._possible()
         if not others:
             return first
@@ -114,21 +125,23 @@ class RootKey:
         return self._found[1]
 
     async def _possible(self) -> list[ServerSeal]:
-        """Return the seals that may have wrapped the root key. To distinguish two seals of the same type, they must be
-        contacted. Raises InvalidRequest if there is none."""
+        """Return the seals that may have wrapped the root key, without contacting them.
+
+        Two seals of the same type cannot be told apart this way. Raises InvalidRequest if no configured seal matches.
+        """
         type_ = orjson.loads(await self._required(SEAL_CONFIG))["type"]
         if type_ == ShamirSeal.type:
             return [self.seal if self.by_shares else ShamirSeal()]
         wrapped = await self._stored()
-        known = [
+        candidates = [
             seal for seal in (self.seal, self._leaving) if isinstance(seal, SealGroup) and seal.may_open(type_, wrapped)
         ]
-        if not known:
+        if not candidates:
             raise InvalidRequest(
                 f"the store was initialized with seal {type_!r}, and the configuration names {self.seal.type!r}:"
                 f' configure the former, with disabled = "true" if it is to be replaced'
             )
-        return [*known]
+        return [*candidates]
 
     # Reading the root key
 
@@ -138,9 +151,9 @@ class RootKey:
         return await self.seal.unwrap(await self._stored())
 
     async def by_authority_of(self, secret: bytes) -> bytes:
-        """Return the root key if ``secret``, the combined shares, is right. Raises WrongShares."""
-        holder = await self._holder()
-        if isinstance(holder, ShamirSeal):
+        """Verify ``secret``, the combined unseal or recovery shares, and return the root key. Raises WrongShares."""
+        wrapping_seal = await self._holder()
+        if isinstance(wrapping_seal, ShamirSeal):
             try:
                 return await ShamirSeal(secret).unwrap(await self._stored())
             except (WrongSealKey, InvalidRequest) as error:
@@ -148,30 +161,36 @@ class RootKey:
         stored = await self._physical.get(RECOVERY_KEY)
         if stored is None:
             raise WrongShares("there is no recovery key")
-        if not hmac.compare_digest(await holder.unwrap(stored), secret):
+        if not hmac.compare_digest(await wrapping_seal.unwrap(stored), secret):
             raise WrongShares("recovery key does not match submitted values")
-        return await holder.unwrap(await self._stored())
+        return await wrapping_seal.unwrap(await self._stored())
 
     async def opens(self, config: bytes, stored_root: bytes) -> bool:
-        """Whether the seal of this server can also open a store with these values of ``SEAL_CONFIG`` and
-        ``STORED_ROOT``. Raises StoreError."""
-        holder: ServerSeal = await self._holder()
+        """Return whether the current seal can also unwrap another store's root key, such as a snapshot's.
+
+        ``config`` and ``stored_root`` are that store's ``SEAL_CONFIG`` and ``STORED_ROOT``. Raises StoreError if the
+        seal cannot be reached.
+        """
+        wrapping_seal: ServerSeal = await self._holder()
         type_ = orjson.loads(config)["type"]
-        if isinstance(holder, ShamirSeal):
-            if type_ != holder.type:
+        if isinstance(wrapping_seal, ShamirSeal):
+            if type_ != wrapping_seal.type:
                 return False
-            holder = ShamirSeal(await self._seal_key())
-        elif type_ == ShamirSeal.type or not holder.may_open(type_, stored_root):
+            wrapping_seal = ShamirSeal(await self._seal_key())
+        elif type_ == ShamirSeal.type or not wrapping_seal.may_open(type_, stored_root):
             return False
         try:
-            await holder.unwrap(stored_root)
+            await wrapping_seal.unwrap(stored_root)
         except WrongSealKey:
             return False
         return True
 
     async def could_open(self, config: bytes, stored_root: bytes) -> bool:
-        """Whether the configuration has what is needed to open a store with these values of ``SEAL_CONFIG`` and
-        ``STORED_ROOT``, apart from key shares. Raises StoreError if a seal cannot be reached."""
+        """Return whether any configured seal, or the right key shares, could unwrap another store's root key.
+
+        ``config`` and ``stored_root`` are that store's ``SEAL_CONFIG`` and ``STORED_ROOT``. Raises StoreError if a seal
+        cannot be reached.
+        """
         type_ = orjson.loads(config)["type"]
         if type_ == ShamirSeal.type:
             return True
@@ -182,7 +201,7 @@ class RootKey:
                     return True
         return False
 
-    # Replacing the root key, while the barrier is open
+    # Replacing the root key, while the barrier is unsealed
 
     async def replace(self) -> None:
         """Replace the root key, as for ``sys/rotate/root``. Key shares stay valid."""
@@ -210,10 +229,12 @@ class RootKey:
         await self._barrier.rekey(root_key, raw, {**entries, SHAMIR_KEY: seal_key})
 
     async def migrate(self, secret: bytes) -> None:
-        """Migrate to the configured seal, if another one still has the root key. ``secret``: the combined shares.
-        Shares stay valid: those of the unseal key become recovery shares, or vice versa."""
+        """Migrate to the configured seal, if another one still wraps the root key. ``secret`` is the combined shares.
+
+        The shares stay valid: unseal key shares become recovery shares, or vice versa.
+        """
         if not await self.is_left():
-            return  # another node has done it
+            return  # another node has already migrated it
         config, root_key = await self.config(), os.urandom(KEY_SIZE)
         assert config is not None, "an open server is initialized"
         raw: dict[str, bytes | None] = {SEAL_CONFIG: self.dump_config(config)}
@@ -226,26 +247,28 @@ class RootKey:
             await self._barrier.rekey(root_key, raw)
         _log.info("the seal is %s from now on", self.seal.type)
 
-    # Whether the seal could open the server again
+    # Seal health checks
 
     async def examine(self) -> bool:
-        """Check whether the seals could open this server now, unless this was confirmed recently. Returns whether to
-        call ``renew``: a seal was added or removed, or has a newer key. The server stays unsealed while seals cannot be
-        reached."""
+        """Check whether the seals could unseal this server now, unless that was confirmed recently.
+
+        Return whether to call ``rewrap``, because a seal was added or removed or has a newer key. The server stays
+        unsealed while seals are unreachable.
+        """
         if isinstance(self.seal, ShamirSeal) or self._clock.time() - self._examined <= _EXAMINED_SECONDS:
             return False
-        found = await self.seal.examine(await self._stored())
-        for name, reason in found.failures.items():
+        status = await self.seal.examine(await self._stored())
+        for name, reason in status.failures.items():
             if name not in self.failing:
                 self.failing[name] = self._clock.time()
                 _log.warning("the seal %s could not open this server now: %s", name, reason)
-        for name in self.failing.keys() - found.failures.keys():
+        for name in self.failing.keys() - status.failures.keys():
             del self.failing[name]
             _log.info("the seal %s can be reached again", name)
-        self._complete = found.complete and not found.failures
-        if not found.failures:
+        self._complete = status.complete and not status.failures
+        if not status.failures:
             self._examined = self._clock.time()
-        return not found.complete and len(found.failures) < len(self.seal.names)
+        return not status.complete and len(status.failures) < len(self.seal.names)
 
     async def renew(self) -> None:
         """Wrap a new root key with the newest keys of the seals."""
@@ -255,19 +278,21 @@ class RootKey:
         _log.info("the root key is wrapped by the newest key of %s", " and ".join(self.seal.names))
 
     def health(self) -> dict[str, Any]:
-        """Return the answer of ``sys/seal-backend-status``."""
+        """Return the response for ``sys/seal-backend-status``."""
         names = (self.seal.type,) if isinstance(self.seal, ShamirSeal) else self.seal.names
         backends = [{"name": name, **_health(self.failing.get(name))} for name in names]
-        whole = _health(min(self.failing.values(), default=None))
-        return {**whole, "backends": backends, "fully_wrapped": self._complete}
+        overall = _health(min(self.failing.values(), default=None))
+        return {**overall, "backends": backends, "fully_wrapped": self._complete}
 
     async def _stored(self) -> bytes:
         return await self._required(STORED_ROOT)
 
     async def _seal_key(self) -> bytes:
+        """Return the Shamir unseal key, from its copy behind the barrier."""
         return self._barrier.decrypt(SHAMIR_KEY, await self._required(SHAMIR_KEY))
 
     async def _required(self, key: str) -> bytes:
+        """Read an entry from the physical store. Raises StoreError if it is missing."""
         value = await self._physical.get(key)
         if value is None:
             raise StoreError(f"the store has lost {key!r}: restore it from a snapshot")

@@ -14,6 +14,7 @@ log = logging.getLogger(__name__)
 
 
 def key_status(core: SealCore) -> dict[str, Any]:
+    """Return the response for ``sys/key-status``."""
     barrier = core.barrier
     return {
         "term": barrier.keyring.active,
@@ -39,8 +40,10 @@ def rotation_config(core: SealCore) -> dict[str, Any]:
 
 
 async def configure_rotation(core: SealCore, **settings: int | None) -> None:
-    """Handle ``PUT sys/rotate/config``. ``settings``: those of ``RotationConfig``, which stay as they are if they are
-    None or missing. Raises InvalidRequest."""
+    """Handle ``PUT sys/rotate/config``. Raises InvalidRequest if the result is invalid.
+
+    ``settings`` are fields of ``RotationConfig``. Those that are None or missing keep their values.
+    """
     changes: dict[str, Any] = {name: value for name, value in settings.items() if value is not None}
     await core.barrier.configure_rotation(replace(core.barrier.keyring.rotation, **changes))
 

@@ -39,15 +39,18 @@ class ShareConfig:
             raise InvalidRequest("shares must be less than 256")
 
 
-def checked(config: ShareConfig, pgp_keys: Sequence[str], what: str) -> list[PgpKey]:
-    """Parse the keys for which new shares are to be encrypted. Raises InvalidRequest, also if ``config`` is invalid."""
+def checked(config: ShareConfig, pgp_keys: Sequence[str], label: str) -> list[PgpKey]:
+    """Validate a share configuration, and return the parsed PGP keys that the new shares are to be encrypted with.
+
+    Raises InvalidRequest, whose message calls the configuration ``label``.
+    """
     try:
         config.check()
         if pgp_keys and len(pgp_keys) != config.shares:
             raise InvalidRequest("count mismatch between number of provided PGP keys and number of shares")
         return parse_keys(pgp_keys)
     except InvalidRequest as error:
-        raise InvalidRequest(f"invalid {what} configuration: {error}") from None
+        raise InvalidRequest(f"invalid {label} configuration: {error}") from None
 
 
 def deal(secret: bytes, config: ShareConfig, pgp_keys: Sequence[PgpKey]) -> list[bytes]:
@@ -60,13 +63,15 @@ def deal(secret: bytes, config: ShareConfig, pgp_keys: Sequence[PgpKey]) -> list
 
 
 def shown(shares: Sequence[bytes]) -> dict[str, list[str]]:
-    """New shares in the API's format."""
-    return {"keys": [each.hex() for each in shares], "keys_base64": [b64encode(each).decode() for each in shares]}
+    """Return new shares in the API's format: hex and base64."""
+    return {"keys": [share.hex() for share in shares], "keys_base64": [b64encode(share).decode() for share in shares]}
 
 
 def decode_share(text: str) -> bytes:
-    """Decode a share in hex or base64. White space is ignored, since people copy shares from paper and from messages
-    with broken lines. Raises InvalidRequest."""
+    """Decode a share from hex or base64. Raises InvalidRequest if it is neither.
+
+    Whitespace is ignored, because users copy shares from paper and from messages with wrapped lines.
+    """
     if not text:
         raise InvalidRequest("'key' must be specified in request body as JSON")
     text = "".join(text.split())
@@ -77,7 +82,7 @@ def decode_share(text: str) -> bytes:
 
 
 class Collector:
-    """The shares given so far in one attempt."""
+    """Collects the key shares that are submitted in one attempt."""
 
     def __init__(self) -> None:
         self._shares: list[bytes] = []
@@ -86,37 +91,41 @@ class Collector:
     def progress(self) -> int:
         return len(self._shares)
 
-    def add(self, share: bytes, problem: str = "") -> bool:
-        """Add a share. Returns False if it was already given. Raises InvalidRequest, whose message begins with
-        ``problem``, if no share has this length."""
+    def add(self, share: bytes, error_prefix: str = "") -> bool:
+        """Add a share, and return False if it is a duplicate.
+
+        Raises InvalidRequest, whose message begins with ``error_prefix``, if its length is invalid.
+        """
         if len(share) < MIN_SIZE:
-            raise InvalidRequest(f"{problem}key is shorter than minimum {MIN_SIZE} bytes")
+            raise InvalidRequest(f"{error_prefix}key is shorter than minimum {MIN_SIZE} bytes")
         if len(share) > MAX_SIZE:
-            raise InvalidRequest(f"{problem}key is longer than maximum {MAX_SIZE} bytes")
-        if any(hmac.compare_digest(share, known) for known in self._shares):
+            raise InvalidRequest(f"{error_prefix}key is longer than maximum {MAX_SIZE} bytes")
+        if any(hmac.compare_digest(share, existing) for existing in self._shares):
             return False
         self._shares.append(share)
         return True
 
-    def add_new(self, share: bytes, operation: str, problem: str = "") -> None:
-        """Add a share that was not given before. Raises InvalidRequest."""
-        if not self.add(share, problem):
+    def add_new(self, share: bytes, operation: str, error_prefix: str = "") -> None:
+        """Add a share. Raises InvalidRequest if it is a duplicate or its length is invalid."""
+        if not self.add(share, error_prefix):
             raise InvalidRequest(f"given key has already been provided during this {operation} operation")
 
     def clear(self) -> None:
         self._shares = []
 
-    def combine(self, problem: str) -> bytes:
-        """Combine the shares, and discard them. Raises InvalidRequest, whose message begins with ``problem``."""
+    def combine(self, error_prefix: str) -> bytes:
+        """Combine the shares and discard them. Raises InvalidRequest, whose message begins with ``error_prefix``."""
         shares, self._shares = self._shares, []
         try:
             return shares[0] if len(shares) == 1 else shamir.combine(shares)
         except InvalidRequest as error:
-            raise error.during(problem) from None
+            raise error.during(error_prefix) from None
 
 
-def check_nonce(given: str, expected: str, operation: str) -> None:
-    """Raise InvalidRequest if the nonce is wrong. A nonce is not secret. It prevents the use of shares for an operation
-    that somebody else started."""
-    if not hmac.compare_digest(given.encode(), expected.encode()):
+def check_nonce(nonce: str, expected: str, operation: str) -> None:
+    """Raise InvalidRequest if the nonce is wrong.
+
+    A nonce is not secret. It prevents shares from being submitted to an operation that someone else started.
+    """
+    if not hmac.compare_digest(nonce.encode(), expected.encode()):
         raise InvalidRequest(f'incorrect nonce supplied; nonce for {operation} is "{expected}"')

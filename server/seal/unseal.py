@@ -1,4 +1,4 @@
-"""Seals and unseals the server: opens the barrier with key shares or automatically, and closes it."""
+"""Seals and unseals the server, with key shares or with auto-unseal."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ from .root_key import RootKey, WrongShares
 from .shares import Collector, ShareConfig, decode_share
 
 log = logging.getLogger(__name__)
-_REOPEN_SECONDS = 1.0, 60.0  # shortest and longest pause between attempts to unseal again
+_REOPEN_SECONDS = 1.0, 60.0  # minimum and maximum backoff between auto-unseal attempts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hooks:
-    """Callbacks for the rest of the server, called when it is sealed or unsealed, and for new root tokens.
+    """Callbacks into the rest of the server, for sealing, unsealing and root token generation.
 
-    All except ``cluster`` are called with ``SealCore.lock`` held, so they must not wait for an operation of the seal.
+    All except ``cluster`` are called with ``SealCore.lock`` held, so they must not wait for another seal operation.
     """
 
     on_unseal: Callable[[Barrier], Awaitable[None]]
-    """Start everything that needs the open barrier. If this raises an error, the server is sealed again."""
+    """Starts everything that needs the unsealed barrier. If it raises an error, the server is sealed again."""
     on_seal: Callable[[], Awaitable[None]]
-    """Stop everything. The barrier is still open. Also called after ``on_unseal`` has failed."""
+    """Stops everything while the barrier is still unsealed. Also called after ``on_unseal`` has failed."""
     create_root_token: Callable[[], Awaitable[str]]
     revoke_root_token: Callable[[str], Awaitable[None]]
     """Called if the new token could not be returned."""
@@ -47,18 +47,20 @@ class Hooks:
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """A cluster that this node can join as soon as people give the shares of the cluster's unseal key."""
+    """A pending cluster join, which completes once operators submit the shares of the cluster's unseal key."""
 
     config: ShareConfig
     accept: Callable[[bytes], Awaitable[None]]
-    """Joins it with the combined shares. Raises WrongShares. The server is unsealed when it has the cluster's state."""
+    """Joins the cluster with the combined shares, or raises WrongShares. The server unseals once it has the cluster's
+    state.
+    """
 
 
 class SealCore:
-    """The only class that opens and closes the barrier.
+    """Manages the seal state. No other class seals or unseals the barrier.
 
-    Answers are dicts in the format of the API's JSON. ``lock`` serializes all changes of the seal: unsealing, sealing,
-    initialization, rekeying and the generation of root tokens.
+    Responses are dicts in the API's JSON format. ``lock`` serializes all seal operations: unsealing, sealing,
+    initialization, rekeying and root token generation.
     """
 
     def __init__(
@@ -73,7 +75,7 @@ class SealCore:
         storage_type: str,
         leaving: SealGroup | None = None,
     ) -> None:
-        """``leaving``: the previous seal, if ``seal`` is to replace it."""
+        """Create a sealed core. ``disabled_seals`` are the previous seals, if ``seal`` is to replace them."""
         self.physical, self.mechanism = physical, seal
         self.barrier = Barrier(physical)
         self.root_key = RootKey(physical, self.barrier, seal, leaving, clock)
@@ -94,14 +96,14 @@ class SealCore:
     def sealed(self) -> bool:
         return self.barrier.sealed
 
-    def at_seal(self, forget: Callable[[], None]) -> None:
-        """Call ``forget`` whenever the server is sealed."""
-        self._at_seal.append(forget)
+    def at_seal(self, cancel: Callable[[], None]) -> None:
+        """Register a callback that cancels an in-memory operation whenever the server is sealed."""
+        self._at_seal.append(cancel)
 
     async def status(self) -> dict[str, Any]:
-        """Return the answer of ``sys/seal-status``."""
+        """Return the response for ``sys/seal-status``."""
         config = await self.share_config()
-        answer: dict[str, Any] = {
+        response: dict[str, Any] = {
             "type": self.mechanism.type,
             "initialized": config is not None,
             "sealed": self.sealed,
@@ -113,18 +115,18 @@ class SealCore:
             "migration": config is not None and self.invitation is None and await self.root_key.migrates(),
         }
         if not self.sealed:
-            answer |= self.hooks.cluster()
-        answer["recovery_seal"] = not self.by_shares
+            response |= self.hooks.cluster()
+        response["recovery_seal"] = not self.by_shares
         if not self.by_shares:
-            answer["recovery_seal_type"] = ShamirSeal.type
-        answer["storage_type"] = self.storage_type
-        return answer
+            response["recovery_seal_type"] = ShamirSeal.type
+        response["storage_type"] = self.storage_type
+        return response
 
     async def unseal(self, key: str = "", reset: bool = False, migrate: bool = False) -> dict[str, Any]:
-        """Handle ``sys/unseal``: add a key share, or with ``reset`` discard the previous ones. Returns the status.
+        """Handle ``sys/unseal``: add a key share or, with ``reset``, discard the submitted ones. Return the status.
 
-        Raises InvalidRequest if the share is invalid. Also raises it after the last required share if the shares do not
-        open the seal. Then all of them are discarded.
+        Raises InvalidRequest if the share is invalid, or if the threshold is reached and the shares are wrong. In the
+        latter case, all shares are discarded.
         """
         if not key and not reset:
             raise InvalidRequest("'key' must be specified in request body as JSON, or 'reset' set to true")
@@ -139,30 +141,31 @@ class SealCore:
             if config is None:
                 raise InvalidRequest("Vault is not initialized")
             if self.sealed:
-                migrates = self.invitation is None and await self.root_key.is_left()
-                if migrates and not migrate:
+                needs_migration = self.invitation is None and await self.root_key.is_left()
+                if needs_migration and not migrate:
                     raise InvalidRequest(
                         f"the seal is to become {self.mechanism.type!r}: give every key with 'migrate' (-migrate)"
                     )
-                if migrate and not migrates:
+                if migrate and not needs_migration:
                     raise InvalidRequest("can't perform a seal migration, no migration seal found")
                 await self._give(share, config)
             return await self.status()
 
     @contextlib.asynccontextmanager
     async def unsealed(self) -> AsyncIterator[None]:
-        """Keep the server unsealed, and its seal unchanged, until the end of the block. Raises Sealed if it was sealed
-        in the meantime."""
+        """Hold the seal lock for the block, so that the server stays unsealed. Raises Sealed if it is already
+        sealed.
+        """
         async with self.lock:
             if self.sealed:
                 raise Sealed
             yield
 
     async def auto_unseal(self) -> bool:
-        """Unseal without key shares, if the seal can do this and the store is initialized. Returns whether the server
-        is unsealed.
+        """Unseal without key shares if the seal supports it and the store is initialized. Return whether it is
+        unsealed.
 
-        Raises StoreError if the seal cannot be reached. The caller can try again later.
+        Raises StoreError if the seal cannot be reached. The caller can retry later.
         """
         async with self.lock:
             if self.sealed and not self.by_shares and await self.share_config() is not None:
@@ -173,8 +176,10 @@ class SealCore:
             return not self.sealed
 
     async def open_with(self, secret: bytes) -> None:
-        """Unseal with ``secret``, the combined shares that were given before the store had its first entry. Raises
-        WrongShares."""
+        """Unseal with ``secret``, the shares that were submitted and combined while the store was still empty.
+
+        Raises WrongShares if they are wrong.
+        """
         async with self.lock:
             if self.sealed:
                 await self._open(await self.root_key.by_authority_of(secret))
@@ -186,7 +191,7 @@ class SealCore:
                 await self._open(root_key)
 
     async def initialized(self) -> bool:
-        """Whether there is a keyring, or this server will receive one from a cluster."""
+        """Return whether the store has a keyring, or will receive one from a cluster that this node is joining."""
         return self.invitation is not None or await self.barrier.initialized()
 
     async def seal(self) -> None:
@@ -198,23 +203,25 @@ class SealCore:
             await self.close_barrier()
 
     async def share_config(self) -> ShareConfig | None:
-        """Return the number of key shares of this server, or of the cluster that it is to join. None before
-        initialization."""
+        """Return the share configuration of this server or of the cluster it is joining, or None if uninitialized."""
         config = await self.root_key.config()
         return self.invitation.config if config is None and self.invitation is not None else config
 
     async def required_config(self) -> ShareConfig:
+        """Return the share configuration of a server that is known to be initialized."""
         config = await self.share_config()
         assert config is not None, "an open server is initialized"
         return config
 
-    async def authorize(self, secret: bytes, problem: str) -> None:
-        """Check the combined shares of people who authorize an operation. Raises WrongShares, whose message begins with
-        ``problem``."""
+    async def authorize(self, secret: bytes, error_prefix: str) -> None:
+        """Verify the combined shares that authorize an operation.
+
+        Raises WrongShares, whose message begins with ``error_prefix``, if they are wrong.
+        """
         try:
             await self.root_key.by_authority_of(secret)
         except WrongShares as error:
-            raise WrongShares(f"{problem}: {error}") from None
+            raise WrongShares(f"{error_prefix}: {error}") from None
 
     async def close_barrier(self) -> None:
         """Seal the server. Call this with ``lock`` held."""
@@ -228,45 +235,49 @@ class SealCore:
             self.abandon()
 
     async def outdated(self) -> None:
-        """Seal the server, because the root key was replaced and this server only has the old one. If the seal can
-        unseal it automatically, that happens as soon as possible. Call this with ``lock`` held."""
+        """Seal the server because another node replaced the root key, and this one has only the old key.
+
+        With auto-unseal, the server then retries unsealing in the background. Call this with ``lock`` held.
+        """
         if self.by_shares:
             log.error("the root key was replaced while this node could not see it: unseal it again")
         else:
             log.warning("the root key was replaced while this node could not see it; it is sealed, and unseals again")
         await self.close_barrier()
         if not self.by_shares:
-            opening = tasks.until_done(self.auto_unseal, "the server could not be unsealed", *_REOPEN_SECONDS)
-            self._reopening = asyncio.create_task(opening, name="unseal again")
+            retry_unseal = tasks.until_done(self.auto_unseal, "the server could not be unsealed", *_REOPEN_SECONDS)
+            self._reopening = asyncio.create_task(retry_unseal, name="unseal again")
 
     def abandon(self) -> None:
-        """Cancel operations that need key shares (rekeying, new root token). They can be started again on another
-        node."""
-        for forget in self._at_seal:
-            forget()
+        """Cancel any rekey or root token generation in progress. They can be started again on another node."""
+        for cancel in self._at_seal:
+            cancel()
 
     def _forget(self) -> None:
+        """Discard the submitted shares, the unseal nonce, and the key kept for a pending seal migration."""
         self._migrating = None
         self._collector.clear()
         self._nonce = ""
 
     async def maintain(self, *, writes: bool = True) -> None:
-        """Complete a seal migration, wrap the root key with the seal's newest key, and check whether the seal can be
-        reached. Call this every few minutes on every unsealed server. ``writes``: whether this is the node that
-        writes."""
+        """Complete a pending seal migration, check the seals' health, and rewrap the root key if a seal has changed.
+
+        Call this every few minutes on every unsealed server. ``writes`` is whether this node may write to the store.
+        """
         async with self.lock:
             if self.sealed:
                 return
             if writes and self._migrating is not None:
                 await self.root_key.migrate(self._migrating)
                 self._migrating = None
-        # Without the lock, since nobody should wait for a seal that does not answer, least of all to seal the server
+        # The check runs without the lock, so that an unresponsive seal blocks no operation, least of all sealing.
         if await self.root_key.examine() and writes:
             async with self.lock:
                 if not self.sealed:
                     await self.root_key.renew()
 
     async def _give(self, share: bytes, config: ShareConfig) -> None:
+        """Add an unseal share. At the threshold, join the pending cluster, or unseal and migrate the seal if needed."""
         self._collector.add(share, "invalid key: ")
         self._nonce = self._nonce or str(uuid4())
         if self._collector.progress < config.threshold:
@@ -289,11 +300,12 @@ class SealCore:
         await self._open(root_key)
         if await self.root_key.is_left():
             self._migrating = secret
-            with contextlib.suppress(StoreError, Unavailable):  # ``maintain`` does it on the node that writes
+            with contextlib.suppress(StoreError, Unavailable):  # ``maintain`` retries on the active node
                 await self.root_key.migrate(secret)
                 self._migrating = None
 
     async def _open(self, root_key: bytes) -> None:
+        """Unseal the barrier and run the ``on_unseal`` hook. If the hook fails, seal again."""
         await self.barrier.unseal(root_key)
         try:
             await self.hooks.on_unseal(self.barrier)

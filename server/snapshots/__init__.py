@@ -1,2 +1,5 @@
-"""Snapshots of the server. ``whole`` saves and restores all stored data. ``schedule`` takes snapshots automatically,
-and sends them to a ``target``: a folder or a bucket (``s3``). ``opened`` reads a snapshot with the unseal keys."""
+"""Snapshots of the server.
+
+``server_snapshots`` saves and restores all stored data. ``schedule`` takes automatic snapshots and sends them to a
+``target``: a directory or an S3 bucket (``s3``). ``reader`` reads a snapshot offline with the unseal keys.
+"""

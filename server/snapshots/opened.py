@@ -1,4 +1,4 @@
-"""Reads a snapshot file without its server: its contents and, with the unseal keys, single secrets."""
+"""Reads a snapshot file offline: its size by storage area and, with the unseal keys, individual secrets."""
 
 from __future__ import annotations
 
@@ -58,8 +58,10 @@ class Deleted(NotFound):
 
 
 class Opened:
-    """``meta`` is the metadata of the snapshot. Areas are identified by key prefixes. After ``unseal``, those of mounts
-    are shown by path."""
+    """An unpacked snapshot with its metadata (``meta``).
+
+    Storage areas are identified by key prefix. After ``unseal``, the areas of mounts are identified by mount path.
+    """
 
     def __init__(self, meta: Mapping[str, Any], state: State) -> None:
         self.meta = meta
@@ -69,12 +71,14 @@ class Opened:
         self._names: dict[str, str] = {}
 
     async def threshold(self) -> int:
-        """How many key shares are needed; 0 with auto-unseal."""
+        """Return the number of key shares needed to unseal the snapshot, or 0 with auto-unseal."""
         config = orjson.loads(await self.state.get(SEAL_CONFIG) or b"{}")
         return int(config.get("threshold", 0)) if config.get("type") == ShamirSeal.type else 0
 
     async def unseal(self, seal: ServerSeal, shares: Sequence[str]) -> None:
-        """Unseal the snapshot with key shares, or without them if it has auto-unseal. Raises InvalidRequest."""
+        """Unseal the snapshot with key shares or with auto-unseal. Raises InvalidRequest if the shares are
+        insufficient.
+        """
         core = SealCore(
             self.state, seal, _HOOKS,
             clock=SystemClock(), version=VAULT_VERSION, build_date="", storage_type="",
@@ -90,6 +94,7 @@ class Opened:
         await self._read_mounts(Store(self.state, core.barrier))
 
     async def _read_mounts(self, store: Store) -> None:
+        """Load the mount tables of all namespaces, and map their storage prefixes to paths."""
         for namespace in (ROOT, *await stored_namespaces(store)):
             for entry in await stored_mounts(store, namespace.prefix):
                 self._mounts.append((namespace, entry))
@@ -99,14 +104,16 @@ class Opened:
                 self._names[namespace.prefix] = namespace.path
 
     def area(self, key: str) -> str:
-        """The name of the area to which a key belongs: the path of its mount, if that is known."""
-        found = _FOLDER.match(key)
-        area = found[0] if found else key
+        """Return the storage area of a key: its mount path if known, otherwise its key prefix."""
+        match = _FOLDER.match(key)
+        area = match[0] if match else key
         return self._names.get(area, area)
 
     def areas(self, prefix: str = "", depth: int | None = None) -> dict[str, Area]:
-        """The size of each area, by name, for keys or names that begin with ``prefix``. With ``depth``, an area has all
-        keys with the same first parts; 0: each key is one."""
+        """Return the size of each storage area by name, counting only keys or areas that begin with ``prefix``.
+
+        With ``depth``, keys are grouped by their first ``depth`` segments instead. With 0, each key is its own area.
+        """
         entries, sizes = Counter[str](), Counter[str]()
         for key, size in self.state.sizes():
             area = self.area(key) if depth is None else "/".join(key.split("/")[: depth or None])
@@ -117,91 +124,111 @@ class Opened:
         return {area: Area(entries[area], sizes[area]) for area in sorted(entries)}
 
     async def read(self, namespace: str, path: str, version: int = 0) -> tuple[str, str, dict[str, Any]]:
-        """Read a version of a key-value secret (0: the newest). Returns the version of its engine, its path in the API,
-        and its data. ``path`` has the same format as for ``kv get``. Raises InvalidRequest and NotFound."""
-        full = namespace + path.strip("/")
-        mount = await self._mount(full)
-        if f"{full}/" == mount.path:
-            raise InvalidRequest(f"{full}/ is a mount: name a secret in it, or add the slash for all of them")
-        below = full[len(mount.path) :]
-        if mount.version == "2" and not below.startswith("data/"):
-            below = f"data/{below}"
+        """Read a version of a KV secret (0 for the newest), and return the KV version, the API path and the data.
+
+        ``path`` has the same format as for ``kv get``. Raises NotFound if the secret does not exist or was deleted, and
+        InvalidRequest if the path is not that of a KV secret.
+        """
+        full_path = namespace + path.strip("/")
+        mount = await self._mount(full_path)
+        if f"{full_path}/" == mount.path:
+            raise InvalidRequest(f"{full_path}/ is a mount: name a secret in it, or add the slash for all of them")
+        relative_path = full_path[len(mount.path) :]
+        if mount.version == "2" and not relative_path.startswith("data/"):
+            relative_path = f"data/{relative_path}"
         try:
-            found = await mount.ask("read", below, {"version": version} if version else {})
+            response_data = await mount.ask("read", relative_path, {"version": version} if version else {})
         except NotFound:
-            raise NotFound(f"there was no secret at {full} when the snapshot was taken") from None
-        secret = found["data"] if mount.version == "2" else found
+            raise NotFound(f"there was no secret at {full_path} when the snapshot was taken") from None
+        secret = response_data["data"] if mount.version == "2" else response_data
         if secret is None:
-            raise Deleted(f"the secret at {full} was deleted when the snapshot was taken; -version shows earlier ones")
-        return mount.version, (mount.path + below).removeprefix(namespace), secret
+            raise Deleted(
+                f"the secret at {full_path} was deleted when the snapshot was taken; -version shows earlier ones"
+            )
+        return mount.version, (mount.path + relative_path).removeprefix(namespace), secret
 
     async def names(self, namespace: str, folder: str) -> list[str]:
-        """The paths in the API of all key-value secrets below a folder. ``folder`` has the same format as for ``kv
-        list``. Raises InvalidRequest and NotFound."""
-        full = f"{namespace}{folder.strip('/')}/"
-        mount = await self._mount(full)
-        below, data, metadata = full[len(mount.path) :], "", ""
-        if mount.version == "2":
-            below, data, metadata = below.removeprefix("data/"), "data/", "metadata/"
-        names = (await mount.ask("scan", metadata + below)).get("keys")
-        if not names:
-            raise NotFound(f"there were no secrets below {full} when the snapshot was taken")
-        return [(mount.path + data + below).removeprefix(namespace) + name for name in sorted(names)]
+        """Return the API paths of all KV secrets below ``folder``, which has the same format as for ``kv list``.
 
-    async def _mount(self, full: str) -> _KeyValue:
-        """The mount of a path that begins with its namespace."""
+        Raises NotFound if there are none, and InvalidRequest if the mount is not a KV engine.
+        """
+        full_path = f"{namespace}{folder.strip('/')}/"
+        mount = await self._mount(full_path)
+        relative_path, data, metadata = full_path[len(mount.path) :], "", ""
+        if mount.version == "2":
+            relative_path, data, metadata = relative_path.removeprefix("data/"), "data/", "metadata/"
+        names = (await mount.ask("scan", metadata + relative_path)).get("keys")
+        if not names:
+            raise NotFound(f"there were no secrets below {full_path} when the snapshot was taken")
+        return [(mount.path + data + relative_path).removeprefix(namespace) + name for name in sorted(names)]
+
+    async def _mount(self, full_path: str) -> _KeyValue:
+        """Load the KV mount of a path that includes its namespace. Raises NotFound or InvalidRequest if there is
+        none.
+        """
         assert self._barrier is not None
-        within = [(each, entry) for each, entry in self._mounts if f"{full}/".startswith(each.path + entry.point)]
-        if not within:
-            raise NotFound(f"nothing was mounted at {full} when the snapshot was taken")
-        home, entry = max(within, key=lambda found: len(found[0].path + found[1].point))
+        matching = [
+            (namespace, entry)
+            for namespace, entry in self._mounts
+            if f"{full_path}/".startswith(namespace.path + entry.point)
+        ]
+        if not matching:
+            raise NotFound(f"nothing was mounted at {full_path} when the snapshot was taken")
+        mount_namespace, entry = max(matching, key=lambda pair: len(pair[0].path + pair[1].point))
         if entry.type != "kv":
-            raise InvalidRequest(f"{home.path}{entry.point} is a {entry.type} engine: only secrets of kv can be read")
+            raise InvalidRequest(
+                f"{mount_namespace.path}{entry.point} is a {entry.type} engine: only secrets of kv can be read"
+            )
         factory = await asyncio.to_thread(plugins.load, "secret", entry.type)
         engine: Engine = factory(Context(entry.point, options=entry.options or {}))
-        mount = Mount(entry, engine, home.prefix + entry.storage_prefix)
+        mount = Mount(entry, engine, mount_namespace.prefix + entry.storage_prefix)
         version = (entry.options or {}).get("version") or "1"
-        return _KeyValue(home.path + entry.point, version, mount, Store(self.state, self._barrier))
+        return _KeyValue(mount_namespace.path + entry.point, version, mount, Store(self.state, self._barrier))
 
 
 @dataclass(frozen=True, slots=True)
 class _KeyValue:
-    """A mount of the engine ``kv``. ``path`` begins with its namespace."""
+    """A KV mount in a snapshot. ``path`` includes its namespace."""
 
     path: str
     version: str
     mount: Mount
     store: Store
 
-    async def ask(self, operation: str, below: str, query: Mapping[str, Any] = NOTHING) -> dict[str, Any]:
-        """The data of the answer to a request."""
-        answer = await self.mount.ask(self.store, operation, below, query)
-        found: dict[str, Any] = orjson.loads(orjson.dumps(answer.data))
-        return found
+    async def ask(self, operation: str, relative_path: str, query: Mapping[str, Any] = NOTHING) -> dict[str, Any]:
+        """Send a request to the engine, and return the response data as plain JSON values."""
+        response = await self.mount.ask(self.store, operation, relative_path, query)
+        data: dict[str, Any] = orjson.loads(orjson.dumps(response.data))
+        return data
 
 
 @asynccontextmanager
 async def opened(file: Path, *, of_vault: bool = False) -> AsyncIterator[Opened]:
-    """Unpack and verify a snapshot file, in a temporary folder that exists during the block. ``of_vault``: it may also
-    be one of Vault or OpenBao, which cannot be unsealed here. Raises InvalidRequest."""
-    folder = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix="caveau-snapshot-"))
+    """Unpack and verify a snapshot file in a temporary directory that exists for the duration of the block.
+
+    With ``allow_vault``, Vault and OpenBao snapshots are accepted too, although they cannot be unsealed. Raises
+    InvalidRequest if the file is invalid.
+    """
+    directory = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix="caveau-snapshot-"))
     try:
-        archive = await asyncio.to_thread(unpack, file, folder, of_vault=of_vault)
+        archive = await asyncio.to_thread(unpack, file, directory, of_vault=of_vault)
         state = await asyncio.to_thread(State, archive.state)
         try:
             yield Opened(archive.meta, state)
         finally:
             await state.close()
     finally:
-        await asyncio.to_thread(shutil.rmtree, folder)
+        await asyncio.to_thread(shutil.rmtree, directory)
 
 
 def difference(older: Opened, newer: Opened) -> dict[str, Changes]:
-    """The changes between two snapshots, by area. Unchanged areas are omitted."""
+    """Return the changes between two snapshots by storage area, omitting unchanged areas."""
     added, removed, changed = Counter[str](), Counter[str](), Counter[str]()
-    entries = heapq.merge(*(zip(each.state.entries(), repeat(each)) for each in (older, newer)), key=_key)
-    for key, found in groupby(entries, _key):
-        values = {snapshot: entry for entry, snapshot in found}
+    entries = heapq.merge(
+        *(zip(snapshot_reader.state.entries(), repeat(snapshot_reader)) for snapshot_reader in (older, newer)), key=_key
+    )
+    for key, versions in groupby(entries, _key):
+        values = {snapshot: entry for entry, snapshot in versions}
         if older not in values:
             added[newer.area(key)] += 1
         elif newer not in values:
@@ -212,12 +239,12 @@ def difference(older: Opened, newer: Opened) -> dict[str, Changes]:
     return {area: Changes(added[area], removed[area], changed[area]) for area in areas}
 
 
-def _key(found: tuple[tuple[str, bytes], Opened]) -> str:
-    return found[0][0]
+def _key(item: tuple[tuple[str, bytes], Opened]) -> str:
+    return item[0][0]
 
 
 async def _nothing(*_: object) -> None:
-    """There is nothing to set up for a snapshot, and nothing to shut down."""
+    """Do nothing: a snapshot needs no setup or teardown when it is unsealed or sealed."""
 
 
 async def _no_token() -> str:

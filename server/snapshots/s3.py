@@ -1,4 +1,4 @@
-"""Buckets with Amazon's S3 protocol: AWS, MinIO, Ceph, Garage, and Google Cloud Storage in interoperability mode."""
+"""A client for S3-compatible object storage: AWS, MinIO, Ceph, Garage, and Google Cloud Storage's XML API."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from aiohttp import ClientResponse
 
 _PART = 1 << 20
-_SECONDS = 3600.0  # timeout for an upload
-_RETRY_SECONDS = 60.0  # within which a request that the bucket refuses for now is repeated
-_SILENT = 120.0  # timeout without any data, in seconds
-_LONGEST = 4 << 20  # bytes; a listing has up to a thousand names
+_SECONDS = 3600.0  # for a whole request, such as an upload
+_RETRY_SECONDS = 60.0  # how long transient errors are retried
+_SILENT = 120.0  # without receiving any data
+_LONGEST = 4 << 20  # a listing has up to a thousand names
 _NAME = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 _REGION = re.compile(r"[a-z0-9-]{1,64}")
 _HOST = re.compile(r"(\[[0-9a-f:.]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5})?")
@@ -44,10 +44,12 @@ class _Denied(StoreError):
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
+    """An S3 bucket as a snapshot target."""
+
     name: str
-    folder: str  # of the snapshots; it ends in a slash, or is empty
+    folder: str  # key prefix of the snapshots; ends in a slash or is empty
     region: str
-    credentials: Credentials | None  # None: those of the server's own role
+    credentials: Credentials | None  # None: use the server's AWS role
     host: str  # with the port, unless it is AWS's default
     path_style: bool
     tls: bool
@@ -58,7 +60,7 @@ class Bucket:
         return f"s3://{self.name}/{self.folder}{name}"
 
     async def put(self, clock: Clock, name: str, file: Path) -> None:
-        """Upload a file. The bucket verifies its digests."""
+        """Upload a file with checksums for S3 to verify, and then check the size of the object."""
         with await asyncio.to_thread(file.open, "rb") as content:
             digest, md5 = await asyncio.to_thread(_digests, content)
             headers = {
@@ -67,9 +69,9 @@ class Bucket:
             }  # fmt: skip
             async with self._ask(clock, "PUT", name, headers=headers, digest=digest, body=content):
                 pass
-        with suppress(_Denied):  # if the credentials only permit writes
-            async with self._ask(clock, "HEAD", name) as answer:
-                if answer.headers.get("Content-Length") != headers["content-length"]:
+        with suppress(_Denied):  # the credentials may permit only writes
+            async with self._ask(clock, "HEAD", name) as response:
+                if response.headers.get("Content-Length") != headers["content-length"]:
                     raise StoreError(f"{self.url(name)}: the object in the bucket has another size")
 
     async def delete(self, clock: Clock, name: str) -> None:
@@ -77,25 +79,29 @@ class Bucket:
             pass
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:
-        found: list[str] = []
+        """List the names of all objects that begin with ``prefix``, following pagination."""
+        keys: list[str] = []
         query = {"list-type": "2", "prefix": self.folder + prefix}
         while True:
-            async with self._ask(clock, "GET", "", query=query) as answer:
-                text = (await _whole(answer)).decode("utf-8", "replace")
-            found += map(html.unescape, re.findall(r"<Key>([^<]*)</Key>", text))
-            more = re.search(r"<NextContinuationToken>([^<]+)</NextContinuationToken>", text)
-            if more is None:
-                return [key.removeprefix(self.folder) for key in found]
-            query["continuation-token"] = html.unescape(more[1])
+            async with self._ask(clock, "GET", "", query=query) as response:
+                text = (await _whole(response)).decode("utf-8", "replace")
+            keys += map(html.unescape, re.findall(r"<Key>([^<]*)</Key>", text))
+            next_page = re.search(r"<NextContinuationToken>([^<]+)</NextContinuationToken>", text)
+            if next_page is None:
+                return [key.removeprefix(self.folder) for key in keys]
+            query["continuation-token"] = html.unescape(next_page[1])
 
     async def _credentials(self, clock: Clock, http: HttpClient) -> Credentials:
+        """Return the configured credentials, or else those of the server's AWS role. Raises StoreError if none
+        exist.
+        """
         try:
-            found = self.credentials or await self.own.get(clock, http)
+            credentials = self.credentials or await self.own.get(clock, http)
         except ValueError as error:
             raise StoreError(str(error)) from None
-        if found is None:
+        if credentials is None:
             raise StoreError(_NO_CREDENTIALS)
-        return found
+        return credentials
 
     @asynccontextmanager
     async def _ask(
@@ -109,15 +115,17 @@ class Bucket:
         digest: str = EMPTY,
         body: IO[bytes] | None = None,
     ) -> AsyncIterator[ClientResponse]:
-        """Send a request, and again if the bucket refuses it for now (docs.aws.amazon.com/AmazonS3/latest/userguide/
-        optimizing-performance-guidelines.html)."""
+        """Send a signed request and yield the response, retrying transient errors. Raises StoreError on failure.
+
+        See docs.aws.amazon.com/AmazonS3/latest/userguide/optimizing-performance-guidelines.html.
+        """
         key = self.folder + name if name else ""
         host = self.host if self.path_style else f"{self.name}.{self.host}"
         path = f"/{self.name}/{key}" if self.path_style else f"/{key}"
         url = f"{'https' if self.tls else 'http'}://{host}{quote(path)}" + (f"?{query_string(query)}" if query else "")
         retries, http = AwsRetries(_RETRY_SECONDS), HttpClient()
         try:
-            sent = signed(
+            signed_headers = signed(
                 await self._credentials(clock, http), self.region, clock.time(), method, path, query or {},
                 {"host": host, **(headers or {})}, digest,
             )  # fmt: skip
@@ -125,18 +133,23 @@ class Bucket:
                 async with (
                     aclosing(_read(body)) as data,
                     http.stream(
-                        method, url, headers=sent, body=data if body else None, timeout=_SECONDS, read_timeout=_SILENT
-                    ) as answer,
+                        method,
+                        url,
+                        headers=signed_headers,
+                        body=data if body else None,
+                        timeout=_SECONDS,
+                        read_timeout=_SILENT,
+                    ) as response,
                 ):
-                    if answer.status < 300:
-                        yield answer
+                    if response.status < 300:
+                        yield response
                         return
-                    text = await _whole(answer)
-                    pause = retries.pause(answer.status, answer.headers.get("Retry-After", ""), text)
-                    if pause is None:
-                        refusal = _Denied if answer.status == 403 else StoreError
-                        raise refusal(f"s3://{self.name}/{key}: {_refusal(answer.status, text)}")
-                await asyncio.sleep(pause)
+                    text = await _whole(response)
+                    delay = retries.pause(response.status, response.headers.get("Retry-After", ""), text)
+                    if delay is None:
+                        error_class = _Denied if response.status == 403 else StoreError
+                        raise error_class(f"s3://{self.name}/{key}: {_refusal(response.status, text)}")
+                await asyncio.sleep(delay)
         except TransportError as error:
             raise StoreError(f"s3://{self.name}/{key}: {error}") from None
         finally:
@@ -156,21 +169,23 @@ def bucket(options: Mapping[str, Any]) -> Bucket:
     if scheme not in ("", "http", "https") or not _HOST.fullmatch(host):
         raise InvalidRequest("aws_s3_endpoint must be a host with an optional port")
     credentials, encryption = _given_credentials(options), _encryption(options)
-    sent = [*encryption.values(), *((credentials.key_id, credentials.session) if credentials else ())]
-    if not all(text.isascii() and text.isprintable() for text in sent):
+    header_values = [*encryption.values(), *((credentials.key_id, credentials.session) if credentials else ())]
+    if not all(text.isascii() and text.isprintable() for text in header_values):
         raise InvalidRequest(
             "aws_access_key_id, aws_session_token and aws_s3_kms_key are sent in headers: use printable ASCII"
         )
     tls = scheme != "http" and not options["aws_s3_disable_tls"]
     # wildcard certificates only cover one label
     path_style = options["aws_s3_force_path_style"] or (tls and "." in name)
-    folder = options["path_prefix"].strip("/")
-    return Bucket(name, f"{folder}/" if folder else "", region, credentials, host, path_style, tls, encryption)
+    prefix = options["path_prefix"].strip("/")
+    return Bucket(name, f"{prefix}/" if prefix else "", region, credentials, host, path_style, tls, encryption)
 
 
 def _given_credentials(options: Mapping[str, Any]) -> Credentials | None:
-    """The credentials in a schedule or the environment. None if those of the server's AWS role are to be used. Raises
-    InvalidRequest if there are neither."""
+    """Return the credentials from a schedule or the environment, or None to use the server's AWS role.
+
+    Raises InvalidRequest if they are incomplete, or if there is no role either.
+    """
     key, secret, session = (
         options[f"aws_{field}"] or os.environ.get(f"AWS_{field.upper()}", "")
         for field in ("access_key_id", "secret_access_key", "session_token")
@@ -183,43 +198,47 @@ def _given_credentials(options: Mapping[str, Any]) -> Credentials | None:
 
 
 def _encryption(options: Mapping[str, Any]) -> dict[str, str]:
-    """The headers that tell the bucket how to encrypt an object."""
+    """Return the headers that request server-side encryption."""
     if options["aws_s3_enable_kms"]:
         key = options["aws_s3_kms_key"]
-        named = {"x-amz-server-side-encryption-aws-kms-key-id": key} if key else {}
-        return {"x-amz-server-side-encryption": "aws:kms", **named}
+        key_header = {"x-amz-server-side-encryption-aws-kms-key-id": key} if key else {}
+        return {"x-amz-server-side-encryption": "aws:kms", **key_header}
     if options["aws_s3_server_side_encryption"]:
         return {"x-amz-server-side-encryption": "AES256"}
     return {}
 
 
-def _refusal(status: int, answer: bytes) -> str:
-    """The error in the bucket's answer, from the fields Code and Message of its XML."""
-    text = answer[:10_000].decode("utf-8", "replace")
-    said = [html.unescape(each) for each in re.findall(r"<(?:Code|Message)>([^<]{1,500})", text)]
-    return f"HTTP {status}" + "".join(f": {each}" for each in said)
+def _refusal(status: int, body: bytes) -> str:
+    """Format an error message from the status and the Code and Message fields of an S3 error response."""
+    text = body[:10_000].decode("utf-8", "replace")
+    details = [html.unescape(detail) for detail in re.findall(r"<(?:Code|Message)>([^<]{1,500})", text)]
+    return f"HTTP {status}" + "".join(f": {detail}" for detail in details)
 
 
-async def _whole(answer: ClientResponse) -> bytes:
-    text = await read_body(answer, _LONGEST + 1)
+async def _whole(response: ClientResponse) -> bytes:
+    """Read the whole body of a response. Raises StoreError if it is too large."""
+    text = await read_body(response, _LONGEST + 1)
     if len(text) > _LONGEST:
         raise StoreError("the bucket's answer is too long")
     return text
 
 
 async def _read(content: IO[bytes] | None) -> AsyncGenerator[bytes, None]:
-    """Read a file from its beginning."""
+    """Yield the content of a file in chunks, from its beginning."""
     if content is not None:
         content.seek(0)
-        while part := await asyncio.to_thread(content.read, _PART):
-            yield part
+        while chunk := await asyncio.to_thread(content.read, _PART):
+            yield chunk
 
 
 def _digests(content: IO[bytes]) -> tuple[str, str]:
-    """Read a file. Returns its SHA-256 in hex for the signature, and its MD5 in base64. Buckets with Object Lock demand
-    the second one or an ``x-amz-checksum-`` header, which not every service knows that speaks Amazon's protocol."""
+    """Return a file's SHA-256 in hex, for the signature, and its MD5 in base64.
+
+    Buckets with Object Lock require the MD5 or an ``x-amz-checksum-`` header, and not every S3-compatible service
+    supports the latter.
+    """
     sha256, md5 = hashlib.sha256(), hashlib.md5(usedforsecurity=False)
-    while part := content.read(_PART):
-        sha256.update(part)
-        md5.update(part)
+    while chunk := content.read(_PART):
+        sha256.update(chunk)
+        md5.update(chunk)
     return sha256.hexdigest(), b64encode(md5.digest()).decode()

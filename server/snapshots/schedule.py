@@ -1,7 +1,7 @@
-"""Automatic snapshots: their configuration and schedule.
+"""Automatic snapshots: their configuration and scheduling.
 
-A snapshot only counts as successful after a test: its file is unpacked as for a restore, its state is opened with the
-root key, and every entry is decrypted. Then it is sent to its target, and the oldest snapshots there are deleted.
+A snapshot counts as successful only after it is verified: its file is unpacked as for a restore, its state is opened
+with the root key, and every entry is decrypted. It is then sent to its target, where the oldest snapshots are deleted.
 """
 
 from __future__ import annotations
@@ -32,30 +32,32 @@ from .target import Target, file_name, prune, target
 _log = logging.getLogger(__name__)
 
 CONFIGS, STATUSES = "core/snapshots/config/", "core/snapshots/status/"
-_RETRY = 300.0  # seconds after a failure, unless the interval is shorter
-_LOOK = 60.0  # seconds between checks of the time, because the clock may be changed
-_CLOCK_SECONDS = 600.0  # a machine without a battery needs the network to set its clock after a start
+_RETRY = 300.0  # after a failure, unless the interval is shorter
+_LOOK = 60.0  # the longest sleep, because the wall clock may be changed
+_CLOCK_SECONDS = 600.0  # a machine without an RTC battery sets its clock over the network after boot
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule(StoredRecord):
+    """The stored configuration of an automatic snapshot schedule."""
+
     name: str
     interval: int  # seconds
     retain: int
     file_prefix: str
-    options: Mapping[str, Any] = field(repr=False)  # of the target, with their names in the API. They include secrets
+    options: Mapping[str, Any] = field(repr=False)  # the target's API fields; includes secrets
 
     def target(self) -> Target:
-        """The target of the snapshots. Raises InvalidRequest."""
+        """Create the snapshot target. Raises InvalidRequest if its options are invalid."""
         return target(self.options)
 
     def shares_with(self, other: Schedule) -> bool:
-        """Whether one of the two deletes snapshots of the other."""
+        """Return whether the retention of one schedule would delete the snapshots of the other."""
         if self.file_prefix != other.file_prefix or not (self.retain or other.retain):
             return False
         try:
             return self.target().url("") == other.target().url("")
-        except InvalidRequest:  # the server's environment has no credentials any more
+        except InvalidRequest:  # the credentials are no longer in the server's environment
             return False
 
 
@@ -71,21 +73,22 @@ class Status(StoredRecord):
     url: str = ""
     good: float = 0.0
 
-    def is_due(self, now: float, begun: float) -> bool:
-        """Whether it is time for the next snapshot. ``begun``: when the server was unsealed.
+    def is_due(self, now: float, unsealed_at: float) -> bool:
+        """Return whether the next snapshot is due. ``unsealed_at`` is when the server was unsealed.
 
-        If the last one began later than ``now``, the clock was ahead, and so is ``due``. But soon after a start, the
-        clock may be behind instead. If each start led to a snapshot, a few power failures would replace all old ones.
+        If the last snapshot started after ``now``, the clock was ahead then, and so is ``due``, so a snapshot is taken.
+        The exception is shortly after a start, when the clock may be behind instead: if every start caused a snapshot,
+        a few power failures would replace all the old ones.
         """
-        return self.due <= now or (now < self.started and not begun <= now < begun + _CLOCK_SECONDS)
+        return self.due <= now or (now < self.started and not unsealed_at <= now < unsealed_at + _CLOCK_SECONDS)
 
 
 class Schedules:
-    """All schedules. They are used on the active node, from its unseal until it is sealed."""
+    """Holds all schedules and takes their snapshots. Runs on the active node while it is unsealed."""
 
     def __init__(self, whole: ServerSnapshots, seal: SealCore, metrics: Metrics) -> None:
         self._whole, self._seal, self._clock, self._metrics = whole, seal, seal.clock, metrics
-        self._store: Store | None = None  # as long as the server is unsealed
+        self._store: Store | None = None  # set while the server is unsealed
         self.all: dict[str, Schedule] = {}
         self.statuses: dict[str, Status] = {}
         self.under_way: dict[str, tuple[float, str]] = {}  # start time and destination
@@ -103,49 +106,54 @@ class Schedules:
                 self.statuses[name] = Status.load(status) if status else Status()
 
     def start(self) -> None:
-        """Start to take snapshots. The server is unsealed."""
+        """Start taking snapshots in the background. The server must be unsealed."""
         self._metrics.gauges("snapshots", self._gauges)
         self._begun = self._clock.time()
         self._work = asyncio.create_task(self._run(), name="scheduled snapshots")
 
     async def close(self) -> None:
-        work, self._work = self._work, None
-        await tasks.end(work)
+        task, self._work = self._work, None
+        await tasks.end(task)
         self._metrics.drop("snapshots")
         self.all, self.statuses, self.under_way, self._store = {}, {}, {}, None
 
     # Configuration
 
     async def set(self, view: View, schedule: Schedule) -> Status:
-        """Store a schedule in a transaction. Call ``use`` after the commit."""
+        """Store a schedule in a transaction, due immediately, and return its status. Call ``activate`` after the
+        commit.
+        """
         view.put(CONFIGS + schedule.name, schedule.dump())
         status = replace(self.statuses.get(schedule.name, Status()), due=self._clock.time())
         view.put(STATUSES + schedule.name, status.dump())
         return status
 
     def use(self, schedule: Schedule, status: Status) -> None:
+        """Put a committed schedule into effect, and wake the scheduler."""
         self.all[schedule.name], self.statuses[schedule.name] = schedule, status
         self._changed.set()
 
     def forget(self, name: str) -> None:
+        """Remove a schedule and its status from memory."""
         self.all.pop(name, None)
         self.statuses.pop(name, None)
 
     def find(self, name: str) -> Schedule:
-        """Raises NotFound."""
+        """Return the schedule with this name. Raises NotFound if there is none."""
         return existing(self.all.get(name))
 
     # Taking snapshots
 
     async def _run(self) -> None:
+        """Take snapshots as they become due, until cancelled."""
         while True:
             self._changed.clear()
             await self.take_due()
-            pause = None
+            timeout = None
             if self.all:
                 due = min(status.due for status in self.statuses.values())
-                pause = min(max(due - self._clock.time(), 0.0), _LOOK)
-            await tasks.wait_at_most(pause, self._changed)
+                timeout = min(max(due - self._clock.time(), 0.0), _LOOK)
+            await tasks.wait_at_most(timeout, self._changed)
 
     async def take_due(self) -> None:
         """Take all snapshots that are due, one after the other."""
@@ -163,50 +171,51 @@ class Schedules:
                         _log.error("the status of the snapshot %r could not be stored: %s", name, error)
 
     async def _take(self, schedule: Schedule) -> Status:
-        """Take a snapshot, and return its status. Failures are recorded there."""
-        clock, before = self._clock, self.statuses[schedule.name]
-        started, began = clock.time(), perf_counter()
+        """Take a snapshot and return the schedule's new status, which records any failure."""
+        clock, previous = self._clock, self.statuses[schedule.name]
+        started, timer_start = clock.time(), perf_counter()
         name = file_name(schedule.file_prefix, started)
         try:
-            place = schedule.target()
-            self.under_way[schedule.name] = started, place.url(name)
-            await self._put(place, name)
+            destination = schedule.target()
+            self.under_way[schedule.name] = started, destination.url(name)
+            await self._put(destination, name)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
             due = started + min(schedule.interval, _RETRY)
             return replace(
-                before, due=due, started=started, ended=clock.time(), error=str(error), errors=before.errors + 1
+                previous, due=due, started=started, ended=clock.time(), error=str(error), errors=previous.errors + 1
             )
         finally:
             self.under_way.pop(schedule.name, None)
-        self._metrics.observe("snapshot.auto", perf_counter() - began, name=schedule.name)
-        _log.info("the snapshot %r was stored at %s", schedule.name, place.url(name))
+        self._metrics.observe("snapshot.auto", perf_counter() - timer_start, name=schedule.name)
+        _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(name))
         ended = clock.time()
-        left = await self._prune(schedule, place, name)
-        return Status(started + schedule.interval, started, ended, left, url=place.url(name), good=ended)
+        prune_error = await self._prune(schedule, destination, name)
+        return Status(started + schedule.interval, started, ended, prune_error, url=destination.url(name), good=ended)
 
-    async def _prune(self, schedule: Schedule, place: Target, newest: str) -> str:
+    async def _prune(self, schedule: Schedule, destination: Target, newest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
         try:
             if schedule.retain:
-                await prune(place, self._clock, schedule.file_prefix, schedule.retain, newest)
+                await prune(destination, self._clock, schedule.file_prefix, schedule.retain, newest)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
                          exc_info=not isinstance(error, CaveauError))  # fmt: skip
             return f"the snapshot is stored, but old ones could not be deleted: {error}"
         return ""
 
-    async def _put(self, place: Target, name: str) -> None:
-        async with self._whole.scratch.folder() as folder:
-            path = folder / "snapshot"
+    async def _put(self, destination: Target, name: str) -> None:
+        """Save a snapshot to a scratch file, verify it, and store it at the target under ``name``."""
+        async with self._whole.scratch.folder() as directory:
+            path = directory / "snapshot"
             with Steady(await asyncio.to_thread(create, path)) as file:
                 _, content = await self._whole.save()
                 async with contextlib.aclosing(content):
-                    async for piece in content:
-                        await asyncio.to_thread(file.write, piece)
+                    async for chunk in content:
+                        await asyncio.to_thread(file.write, chunk)
             root_key = self._seal.barrier.keyring.root_key
-            await tried(path, folder, root_key=root_key, but=BEFORE_UNSEALING)
-            await place.put(self._clock, name, path)
+            await tried(path, directory, root_key=root_key, but=BEFORE_UNSEALING)
+            await destination.put(self._clock, name, path)
 
     def _gauges(self) -> Iterator[Value]:
         for name, status in self.statuses.items():

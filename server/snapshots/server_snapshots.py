@@ -53,6 +53,8 @@ class _Server(Protocol):
 
 
 class ServerSnapshots:
+    """Saves and restores snapshots of the server's entire store."""
+
     def __init__(self, server: _Server, seal: SealCore, is_leader: Callable[[], bool]) -> None:
         self._server, self._seal, self._is_leader = server, seal, is_leader
 
@@ -68,24 +70,28 @@ class ServerSnapshots:
 
     @cached_property
     def scratch(self) -> Scratch:
+        """The scratch space for temporary snapshot files."""
         return Scratch(self.store.scratch)
 
     async def save(self) -> tuple[dict[str, Any], AsyncGenerator[bytes, None]]:
-        """Take a snapshot. Returns its metadata, and its file in pieces. It has the state at the time of this call,
-        without later commits. Raises StoreError, InvalidRequest and Sealed."""
+        """Take a snapshot, and return its metadata and a stream of its file.
+
+        The snapshot has the state at the time of this call, without later commits. Raises StoreError, InvalidRequest or
+        Sealed.
+        """
         seal, store = self._seal, self.store
         if self._server.sealed:
             raise Sealed
         opening: asyncio.Future[_Copy] | None = None
         try:
-            async with self.scratch.folder() as folder:
-                path = folder / "state.sqlite3"
+            async with self.scratch.folder() as directory:
+                path = directory / "state.sqlite3"
                 index = await store.snapshot(str(path))
                 opening = asyncio.ensure_future(asyncio.to_thread(_Copy, path))
                 copy = await asyncio.shield(opening)
         except BaseException:
             if opening is not None:
-                await asyncio.wait([opening])  # it continues even after a cancellation
+                await asyncio.wait([opening])  # the thread keeps running after a cancellation
                 if not opening.exception():
                     opening.result().close()
             raise
@@ -99,23 +105,23 @@ class ServerSnapshots:
         return meta, _sent(copy, meta, lambda sums: seal.barrier.encrypt(SUMS_KEY, sums))
 
     async def restore(self, content: AsyncIterator[bytes], *, force: bool, new: bool) -> None:
-        """Replace the whole store with the snapshot in ``content``, after all of it was verified.
+        """Verify the snapshot in ``content``, and then replace the whole store with it.
 
-        Without ``force``, the snapshot must come from this server or its cluster, and from a time after the last change
-        of the unseal keys. During the switch, the server answers as if it were sealed. It stays sealed if its keys do
-        not fit the restored data. Raises InvalidRequest, RequestTooLarge, Sealed and StoreError, in which case nothing
-        is changed.
+        Without ``force``, the snapshot must come from this server or its cluster, and must be newer than the last
+        change of the unseal keys. During the switch, the server responds as if it were sealed. It stays sealed if its
+        keys do not match the restored data. Raises InvalidRequest, RequestTooLarge, Sealed or StoreError, in which case
+        nothing is changed.
 
-        ``new`` means that no token has authorized the request, so the server must still be uninitialized at the switch.
+        ``new`` means that no token authorized the request, so the server must still be uninitialized at the switch.
         """
         seal = self._seal
-        async with self.scratch.folder() as folder:
-            archive = await receive(content, folder / "snapshot")
+        async with self.scratch.folder() as directory:
+            archive = await receive(content, directory / "snapshot")
             if force:
-                unpacked = await tried(archive, folder)
+                unpacked = await tried(archive, directory)
                 await _check(unpacked, seal.root_key.could_open, _OTHER_SEAL)
             else:
-                unpacked = await tried(archive, folder, right=self._check_keys)
+                unpacked = await tried(archive, directory, right=self._check_keys)
                 # A rekey does not change the keyring: an older snapshot passes the other checks, but needs old shares.
                 await _check(unpacked, seal.root_key.opens, _OLDER_SHARES)
             await self._restore(str(unpacked.state), new=new)
@@ -126,8 +132,9 @@ class ServerSnapshots:
             await seal.auto_unseal()
 
     async def _restore(self, path: str, *, new: bool) -> None:
+        """Switch the store to the verified state file at ``path``. See ``restore`` for ``new``."""
         seal = self._seal
-        # There may have been namespaces since the snapshot. Their clients must not end up in the root namespace.
+        # Namespaces may have been created after the snapshot. Their clients must not be routed to the root namespace.
         await asyncio.to_thread(remove_entry, Path(path), NO_NAMESPACES)
         if new:
             async with seal.lock:
@@ -146,15 +153,16 @@ class ServerSnapshots:
             await self._replace(switch)
 
     async def _replace(self, switch: Callable[[], Awaitable[int]]) -> None:
+        """Suspend the server, switch the data and resume. Seal the server if its keys do not match the new data."""
         seal = self._seal
-        tenants = await self._of_nodes()
+        node_entries = await self._of_nodes()
         await self._server.suspend()
         try:
             await switch()
         finally:
             try:
                 await seal.barrier.reload()
-                await self._put_back(tenants)
+                await self._put_back(node_entries)
                 await self._server.resume()
             except WrongRootKey:
                 _log.warning("the restored data has other keys: unseal with the keys from that time")
@@ -164,19 +172,20 @@ class ServerSnapshots:
                 raise
 
     async def _of_nodes(self) -> dict[str, bytes]:
-        """The cluster's data about its nodes. It is not replaced by that of the snapshot."""
+        """Return the decrypted entries about the cluster's nodes, which a restore must preserve."""
         store, barrier = self._seal.physical, self._seal.barrier
-        found = {key: await store.get(key) for key in await leaves(store, OF_NODES)}
-        return {key: barrier.decrypt(key, entry) for key, entry in found.items() if entry is not None}
+        encrypted = {key: await store.get(key) for key in await leaves(store, OF_NODES)}
+        return {key: barrier.decrypt(key, entry) for key, entry in encrypted.items() if entry is not None}
 
-    async def _put_back(self, tenants: dict[str, bytes]) -> None:
+    async def _put_back(self, node_entries: dict[str, bytes]) -> None:
+        """Replace the restored entries about the cluster's nodes with ``node_entries``."""
         store, barrier = self._seal.physical, self._seal.barrier
-        gone = dict.fromkeys(await leaves(store, OF_NODES))
-        kept = {key: barrier.encrypt(key, value) for key, value in tenants.items()}
-        if not gone and not kept:
+        deletions = dict.fromkeys(await leaves(store, OF_NODES))
+        encrypted = {key: barrier.encrypt(key, value) for key, value in node_entries.items()}
+        if not deletions and not encrypted:
             return
         try:
-            await store.commit({**gone, **kept})
+            await store.commit({**deletions, **encrypted})
         except StoreError as error:
             if self._is_leader():
                 raise
@@ -185,18 +194,20 @@ class ServerSnapshots:
             )
 
     def _check_keys(self, archive: Archive) -> None:
+        """Raise InvalidRequest unless this server's keyring decrypts the snapshot's sealed checksums."""
         try:
-            right = self._seal.barrier.decrypt(SUMS_KEY, archive.sealed) == archive.sums
+            matches = self._seal.barrier.decrypt(SUMS_KEY, archive.sealed) == archive.sums
         except CorruptEntry:
-            right = False
-        if not right:
+            matches = False
+        if not matches:
             raise InvalidRequest(
                 "could not verify hash file, possibly the snapshot is using a different set of unseal keys; "
                 "use the snapshot-force API to bypass this check"
             )
 
     async def check_uninitialized(self) -> None:
-        """Raise Sealed unless anyone may restore a snapshot, just as anyone may initialize the server.
+        """Raise Sealed unless the server is uninitialized, when anyone may restore a snapshot, as anyone may initialize
+        it.
 
         This is for a request that arrived while the server was sealed. Its token was not checked, so it must fail even
         if the server has been unsealed since.
@@ -205,10 +216,11 @@ class ServerSnapshots:
             raise Sealed
 
 
-async def _check(archive: Archive, opens: Callable[[bytes, bytes], Awaitable[bool]], problem: str) -> None:
+async def _check(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awaitable[bool]], message: str) -> None:
+    """Raise InvalidRequest with ``message`` unless ``can_unwrap`` accepts the snapshot's seal config and root key."""
     config, root = await asyncio.to_thread(read, archive.state, SEAL_CONFIG, STORED_ROOT)
-    if config is None or root is None or not await opens(config, root):
-        raise InvalidRequest(problem)
+    if config is None or root is None or not await can_unwrap(config, root):
+        raise InvalidRequest(message)
 
 
 async def receive(content: AsyncIterator[bytes], path: Path) -> Path:
@@ -225,7 +237,7 @@ async def receive(content: AsyncIterator[bytes], path: Path) -> Path:
 
 
 class _Copy:
-    """A copy of the state. Its name is deleted at once, so that the file disappears when it is closed."""
+    """An open copy of the state. It is unlinked immediately, so that the file disappears when it is closed."""
 
     def __init__(self, path: Path) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -233,26 +245,27 @@ class _Copy:
         path.unlink()
 
     def close(self) -> None:
-        """Returns its space in small steps, which takes seconds for a gigabyte."""
+        """Close the file and free its disk space in small steps, which takes seconds per gigabyte."""
         self.reader.close()
         give_back(self._descriptor)
 
 
 async def _sent(copy: _Copy, meta: dict[str, Any], seal: Callable[[bytes], bytes]) -> AsyncGenerator[bytes, None]:
-    parts = pieces(copy.reader, meta, seal)
-    in_use = threading.Lock()  # after a cancellation, a thread may still be reading
+    """Yield the snapshot archive in chunks, and close ``copy`` at the end. ``seal`` encrypts the checksums."""
+    chunks = pieces(copy.reader, meta, seal)
+    lock = threading.Lock()  # after a cancellation, a thread may still be reading
 
-    def next_part() -> bytes:
-        with in_use:
-            return next(parts, b"")
+    def next_chunk() -> bytes:
+        with lock:
+            return next(chunks, b"")
 
     def close() -> None:
-        with in_use:
-            parts.close()
+        with lock:
+            chunks.close()
             copy.close()
 
     try:
-        while part := await asyncio.to_thread(next_part):
-            yield part
+        while chunk := await asyncio.to_thread(next_chunk):
+            yield chunk
     finally:
         asyncio.get_running_loop().run_in_executor(None, close)

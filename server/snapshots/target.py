@@ -42,8 +42,10 @@ def file_name(file_prefix: str, time: float) -> str:
 
 @dataclass(frozen=True, slots=True)
 class InFolder:
+    """A local directory as a snapshot target."""
+
     path: Path
-    most: int = 0  # bytes of all snapshots with the same prefix; 0 for no limit
+    most: int = 0  # total size of the snapshots with the same prefix; 0 for no limit
 
     def url(self, name: str) -> str:
         return str(self.path / name)
@@ -55,7 +57,7 @@ class InFolder:
             raise StoreError(f"{self.url(name)}: {problem(error)}") from error
 
     def obstacle(self) -> str:
-        """Why no file can be created in the folder; empty if one can."""
+        """Create the directory, and return why no file can be written in it, or an empty string if one can."""
         try:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             with tempfile.TemporaryFile(dir=self.path):
@@ -64,23 +66,30 @@ class InFolder:
             return f"{self.path}: {problem(error)}"
 
     def _put(self, name: str, file: Path) -> None:
+        """Copy ``file`` into the directory atomically and durably. Raises StoreError if it would exceed the size
+        limit.
+        """
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         size = file.stat().st_size
         if self.most:
             prefix = name[: -len("-20000101T000000Z.snap")]
-            taken = sum(each.stat().st_size for each in self.path.glob("*.snap") if each.name.startswith(f"{prefix}-"))
-            if taken + size > self.most:
+            used_bytes = sum(
+                existing.stat().st_size
+                for existing in self.path.glob("*.snap")
+                if existing.name.startswith(f"{prefix}-")
+            )
+            if used_bytes + size > self.most:
                 raise StoreError(f"{self.path}: {size} more bytes would exceed local_max_space, {self.most}")
-        part = self.path / f".{name}.part"
-        part.unlink(missing_ok=True)
+        partial = self.path / f".{name}.part"
+        partial.unlink(missing_ok=True)
         try:
-            with file.open("rb") as source, Steady(create(part)) as copy:
+            with file.open("rb") as source, Steady(create(partial)) as copy:
                 shutil.copyfileobj(source, copy, 1 << 20)
                 copy.sync()
-            part.rename(self.path / name)
+            partial.rename(self.path / name)
         finally:
-            with contextlib.suppress(OSError):  # it is gone if all went well
-                part.unlink()
+            with contextlib.suppress(OSError):  # already renamed on success
+                partial.unlink()
         sync_path(self.path)
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:
@@ -90,6 +99,7 @@ class InFolder:
         await self._clean_up(remove, self.path / name)
 
     async def _clean_up(self, step: Callable[[Path], T], path: Path) -> T:
+        """Run a file operation for pruning in a thread, converting OSError to StoreError."""
         try:
             return await asyncio.to_thread(step, path)
         except OSError as error:
@@ -97,16 +107,18 @@ class InFolder:
 
 
 Target = InFolder | Bucket
-"""``put`` stores a durable copy of a file, ``delete`` removes one, and ``names`` lists them. All raise StoreError."""
+"""A snapshot destination. ``put`` stores a durable copy of a file, ``delete`` removes one, and ``names`` lists them.
+All raise StoreError.
+"""
 
 
-async def prune(place: Target, clock: Clock, file_prefix: str, retain: int, newest: str) -> None:
-    """Delete all snapshots except the newest ``retain``. ``newest``: the name of the last one. Raises StoreError.
+async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int, newest: str) -> None:
+    """Delete all but the newest ``retain`` snapshots. ``newest`` is the one just taken. Raises StoreError on failure.
 
-    Files whose names do not come from ``file_name`` are ignored. A snapshot with a later time than ``newest`` is from
-    when the clock was ahead. It counts as older than the others.
+    Files whose names were not produced by ``file_name`` are ignored. A snapshot with a later time than ``newest`` was
+    taken while the clock was ahead, and counts as older than all others.
     """
-    names = await place.names(clock, f"{file_prefix}-")
-    ours = [name for name in names if re.fullmatch(rf"{re.escape(file_prefix)}-{_TIME}\.snap", name)]
-    for name in sorted(ours, key=lambda name: (name <= newest, name))[:-retain]:
-        await place.delete(clock, name)
+    names = await destination.names(clock, f"{file_prefix}-")
+    snapshots = [name for name in names if re.fullmatch(rf"{re.escape(file_prefix)}-{_TIME}\.snap", name)]
+    for name in sorted(snapshots, key=lambda name: (name <= newest, name))[:-retain]:
+        await destination.delete(clock, name)

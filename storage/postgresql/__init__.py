@@ -1,7 +1,7 @@
-"""A store in a PostgreSQL database. One server at a time uses it, and others can wait to take over.
+"""The PostgreSQL storage backend. One server is active at a time, and others can wait as standbys.
 
-``database`` handles connections, ``writer`` is the connection that leads and writes, and ``store`` is the physical
-store.
+``database`` manages connections, ``writer`` is the connection that holds the leader lock and writes, and ``store`` is
+the physical store.
 """
 
 from ...framework.optional_packages import extra

@@ -1,6 +1,6 @@
-"""Connections to a PostgreSQL database, its two tables, and the explanation of its errors.
+"""Manages the connections to a PostgreSQL database and its two tables, and translates its errors.
 
-asyncpg connects and, like libpq, uses ``PGPASSWORD``, ``~/.pgpass`` and so on. SQLAlchemy pools the connections.
+asyncpg makes the connections and, like libpq, uses ``PGPASSWORD``, ``~/.pgpass`` and so on. SQLAlchemy pools them.
 """
 
 from __future__ import annotations
@@ -56,14 +56,17 @@ class Database:
     """A database and the names of the tables in it."""
 
     def __init__(self, url: str, table: str, leader_table: str, parallel: int, idle: int) -> None:
-        """``parallel``: maximum number of connections. ``idle``: how many of them stay open. Raises InvalidRequest."""
+        """Configure at most ``parallel`` connections, of which ``idle`` stay open while unused.
+
+        Raises InvalidRequest if the URL or a table name is invalid.
+        """
         try:
             self.url = Url(url)
         except InvalidRequest as error:
             raise InvalidRequest(f'storage "postgresql": {error}') from None
         self.name, self.leader_name = quoted(table), quoted(leader_table)
         self._idle = idle
-        self._reads = parallel - 1  # parallel reads; one connection is for writing
+        self._reads = parallel - 1  # concurrent reads; one connection is for writing
         self._engine: AsyncEngine | None = None
         self._connections: set[asyncpg.Connection] = set()
 
@@ -78,7 +81,7 @@ class Database:
             pool_use_lifo=True,
             hide_parameters=True,
             pool_size=self._idle,
-            max_overflow=-1,  # nobody waits for the pool, because waiting callers would not learn that it was closed
+            max_overflow=-1,  # never block in the pool: its waiters are not woken when it closes
         )
         self._turns = asyncio.Semaphore(self._reads)
         event.listen(self._engine.sync_engine, "handle_error", _judge)
@@ -92,11 +95,11 @@ class Database:
             connection.terminate()
 
     async def connect(self) -> AsyncConnection:
-        """A connection from the pool. Raises one of FAILURES, or StoreError if the database is closed."""
+        """Return a connection from the pool. Raises one of DATABASE_ERRORS, or StoreError if the pool is closed."""
         return await self._pool().connect()
 
     async def fetch(self, statement: str, *values: object) -> Sequence[Any]:
-        """The rows of a statement. Raises one of FAILURES, or StoreError if the database is closed."""
+        """Run a query and return its rows. Raises one of DATABASE_ERRORS, or StoreError if the pool is closed."""
         async with self._turns, self._pool().connect() as connection:
             return await rows(connection, statement, *values)
 
@@ -106,6 +109,7 @@ class Database:
         return self._engine
 
     async def _connect(self) -> asyncpg.Connection:
+        """Open a new connection for the pool, and track it so that ``close`` can terminate it."""
         connection = await self.url.connect()
         if self._engine is None:  # closed meanwhile
             connection.terminate()
@@ -128,7 +132,10 @@ class Database:
         )
 
     async def prepare(self, create: bool) -> None:
-        """Create missing tables, and check that existing ones are Caveau's. Raises StoreError or one of FAILURES."""
+        """Create missing tables if ``create`` is set, and check that the tables are Caveau's.
+
+        Raises StoreError or one of DATABASE_ERRORS.
+        """
         if create and not await self._columns(self.leader_name) and not await self._columns(self.name):
             async with self._pool().connect() as connection:
                 try:
@@ -138,10 +145,10 @@ class Database:
                 except (asyncpg.UniqueViolationError, asyncpg.DuplicateTableError):
                     _log.info("another server has just created the tables")
         for name, expected in ((self.name, _COLUMNS), (self.leader_name, _LEADER_COLUMNS)):
-            found = await self._columns(name)
-            if not found:
+            columns = await self._columns(name)
+            if not columns:
                 raise StoreError(f"postgresql: the table {name} is missing: create it, or leave out skip_create_table")
-            if found != expected:
+            if columns != expected:
                 raise StoreError(f"postgresql: {name} belongs to another program: choose another name")
         ((schema,),) = await self.fetch(f"SELECT schema FROM {self.leader_name}") or ((SCHEMA,),)  # noqa: S608
         if schema > SCHEMA:
@@ -151,10 +158,13 @@ class Database:
             _log.warning("fsync is off in the database: a power failure can lose acknowledged writes")
 
     async def _columns(self, name: str) -> dict[str, str]:
+        """Return a table's column types by column name, or an empty mapping if the table does not exist."""
         return {row.attname: row.atttypid for row in await self.fetch(_COLUMNS_OF, name)}
 
     def explain(self, error: BaseException) -> StoreError:
-        """A StoreError that names the host and says what to do. It never contains a password or a value."""
+        """Convert an error to a StoreError that names the host and a remedy, and never contains a password or a
+        value.
+        """
         if isinstance(error, StoreError):
             return error
         state = sqlstate(error)
@@ -169,30 +179,30 @@ class Database:
 
 
 def quoted(name: str) -> str:
-    """Put an identifier in double quotes. Raises InvalidRequest."""
+    """Quote an SQL identifier. Raises InvalidRequest if it is empty, too long or contains NUL."""
     if not name or "\0" in name or len(name.encode()) > _IDENTIFIER_BYTES:
         raise InvalidRequest(f'storage "postgresql": a table\'s name has 1 to {_IDENTIFIER_BYTES} bytes: {name!r}')
     return '"' + name.replace('"', '""') + '"'
 
 
 async def rows(connection: AsyncConnection, statement: str, *values: object) -> Sequence[Any]:
-    """The rows of a statement with parameters ``$1`` and so on. Raises one of FAILURES."""
+    """Run a statement with parameters ``$1`` and so on, and return its rows. Raises one of DATABASE_ERRORS."""
     return (await connection.exec_driver_sql(statement, values or None)).all()
 
 
 def driver(connection: AsyncConnection) -> asyncpg.Connection:
-    """The underlying asyncpg connection."""
+    """Return the underlying asyncpg connection."""
     assert connection.sync_connection is not None
     return connection.sync_connection.connection.driver_connection
 
 
-def watch(connection: AsyncConnection, lost: Callable[[], None]) -> None:
-    """Call ``lost`` as soon as the connection is known to have ended."""
-    driver(connection).add_termination_listener(lambda _: lost())
+def watch(connection: AsyncConnection, callback: Callable[[], None]) -> None:
+    """Call ``callback`` as soon as the connection is known to be closed."""
+    driver(connection).add_termination_listener(lambda _: callback())
 
 
 def sqlstate(error: BaseException) -> str:
-    """The five characters that identify an error (PostgreSQL's appendix A), or "" if the server did not send any."""
+    """Return an error's SQLSTATE code (PostgreSQL's appendix A), or an empty string if the server sent none."""
     return str(getattr(getattr(error, "orig", None) or error, "sqlstate", None) or "")
 
 
@@ -202,6 +212,6 @@ def _judge(context: ExceptionContext) -> None:
 
 
 def broken(error: BaseException) -> bool:
-    """Whether the connection can no longer be used. Its last statement may have been carried out."""
+    """Return whether an error left the connection unusable. Its last statement may still have been executed."""
     state = sqlstate(error)
     return not state or state[:2] == "08" or state[:3] == "57P"

@@ -21,7 +21,7 @@ from .writer import HEARTBEAT, PATIENCE, Writer
 _log = logging.getLogger(__name__)
 
 _ATTEMPTS = 3  # for reads, because idle connections in the pool may have broken
-_WAIT_SECONDS = 1.0  # between checks whether another server is gone
+_WAIT_SECONDS = 1.0  # between attempts to connect and to acquire the leader lock
 _END = b"\xff"  # sorts after all keys, because UTF-8 never contains this byte
 _NUMBERS = {"max_parallel": 16, "max_idle_connections": 4, "max_connect_retries": 0}
 _FLAGS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False, "": False}
@@ -48,10 +48,13 @@ class PostgresqlStore:
         patience: float = PATIENCE,
         heartbeat: float = HEARTBEAT,
     ) -> None:
-        """``url``: ``postgres://...``. ``parallel``: maximum number of connections, one of which writes. ``idle``: how
-        many of them stay open. ``create``: create missing tables. ``waits``: ``open`` waits until no other server uses
-        the store. ``retries``: how often ``open`` tries again if the database cannot be reached. ``patience``,
-        ``heartbeat``: times in seconds, see ``writer``. Raises InvalidRequest."""
+        """Configure the store at ``url`` (``postgres://...``). Raises InvalidRequest if a setting is invalid.
+
+        ``parallel`` is the maximum number of connections, one of which writes, and ``idle`` is how many stay open. With
+        ``create``, missing tables are created. With ``waits``, ``open`` waits until no other server is using the store.
+        ``retries`` is how often ``open`` retries if the database is unreachable. ``patience`` is the reconnect timeout
+        and ``heartbeat`` the health check interval, both in seconds (see ``writer``).
+        """
         self._database = Database(url, table, leader_table, parallel, idle)
         self._create = create
         self._waits = waits
@@ -79,7 +82,9 @@ class PostgresqlStore:
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
-        """Accepts Vault's settings. Raises InvalidRequest."""
+        """Create the store from Vault's ``storage "postgresql"`` settings. Raises InvalidRequest if they are
+        invalid.
+        """
         warn_of_unknown('storage "postgresql"', config.keys() - _SETTINGS)
         numbers = {name: _number(config, name, default) for name, default in _NUMBERS.items()}
         url = str(config.get("connection_url") or "")
@@ -98,14 +103,16 @@ class PostgresqlStore:
 
     @property
     def statements(self) -> tuple[str, ...]:
-        """The statements that create the tables, for those who create them by hand."""
+        """The SQL statements that create the tables, for operators who create them manually."""
         return self._database.statements
 
     async def open(self) -> None:
-        """Connect, create the tables, and take the lead. Raises StoreError, and StoreInUse if another server is using
-        the store."""
+        """Connect, create the tables, and acquire the leader lock.
+
+        Raises StoreInUse if another server is using the store, and StoreError for other failures.
+        """
         self._database.open()
-        told, retries = "", self._retries
+        logged_reason, retries = "", self._retries
         try:
             while True:
                 try:
@@ -116,15 +123,17 @@ class PostgresqlStore:
                 except (*FAILURES, StoreError) as error:
                     reason = self._database.explain(error)
                     if self._waits:
-                        goes_on = isinstance(reason, StoreInUse | StoreUnreachable)
+                        should_retry = isinstance(reason, StoreInUse | StoreUnreachable)
                     else:
-                        goes_on = isinstance(reason, StoreUnreachable) and retries > 0
-                    if not goes_on:
+                        should_retry = isinstance(reason, StoreUnreachable) and retries > 0
+                    if not should_retry:
                         raise reason from error
                 retries -= 1
-                if told != str(reason):
-                    told = str(reason)
-                    _log.info("this server waits until it can %s: %s", "lead" if self._waits else "start", told)
+                if logged_reason != str(reason):
+                    logged_reason = str(reason)
+                    _log.info(
+                        "this server waits until it can %s: %s", "lead" if self._waits else "start", logged_reason
+                    )
                 await asyncio.sleep(_WAIT_SECONDS)
         except BaseException:
             await self._database.close()
@@ -140,41 +149,41 @@ class PostgresqlStore:
 
     @property
     def waits(self) -> bool:
-        """Like ``ExclusiveStore.waits``."""
+        """Whether ``open`` waits for another server to release the store (``ha_enabled``)."""
         return self._waits
 
     async def announce(self, address: str) -> None:
-        """Like ``ExclusiveStore.announce``."""
+        """Store the active server's address, so that standbys can redirect clients to it."""
         if await self.get(LEADER_ADDRESS) != address.encode():
             await self.commit({LEADER_ADDRESS: address.encode()})
 
     async def leader_address(self) -> str:
-        """Like ``ExclusiveStore.leader_address``."""
+        """Return the address that the active server has announced, or an empty string."""
         return (await self.get(LEADER_ADDRESS) or b"").decode()
 
     async def deposed(self) -> StoreError:
-        """Like ``ExclusiveStore.deposed``."""
+        """Wait until this server has permanently lost the leader lock, and return the reason."""
         return await self._opened().deposed()
 
     async def get(self, key: str) -> bytes | None:
-        found = await self._read(self._get, key.encode())
-        return found[0][0] if found else None
+        rows = await self._read(self._get, key.encode())
+        return rows[0][0] if rows else None
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         low, high = bounds(prefix, after)
         end = _END if high is None else high.encode()
-        found = await self._read(self._list, low.encode(), end, len(prefix.encode()), limit or None)
-        return [name.decode() for (name,) in found]
+        rows = await self._read(self._list, low.encode(), end, len(prefix.encode()), limit or None)
+        return [name.decode() for (name,) in rows]
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         end = past(prefix).encode() if prefix else _END
-        found = await self._read(self._keys, after.encode(), prefix.encode(), end, limit)
-        return [key.decode() for (key,) in found]
+        rows = await self._read(self._keys, after.encode(), prefix.encode(), end, limit)
+        return [key.decode() for (key,) in rows]
 
     async def read_ahead(self, keys: Sequence[str]) -> dict[str, bytes]:
-        """Like ``ReadsAhead.read_ahead``, with a single round trip."""
-        found = await self._read(self._get_some, [key.encode() for key in keys])
-        return {key.decode(): value for key, value in found}
+        """Read several keys in a single round trip, and return the values of those that exist."""
+        rows = await self._read(self._get_some, [key.encode() for key in keys])
+        return {key.decode(): value for key, value in rows}
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         if self._writer is None:
@@ -182,11 +191,14 @@ class PostgresqlStore:
         return self._groups.commit(batch)
 
     async def _read(self, statement: str, *values: object) -> Sequence[Any]:
-        """The rows of a statement, from any connection. Works only while this server leads or waits to lead. Raises
-        StoreError."""
+        """Run a query on a pooled connection and return its rows, retrying if the connection is broken.
+
+        Works only while this server is active or a standby. Raises StoreError on failure.
+        """
         writer = self._opened() if self._writer or not self._waits else None
         for attempt in range(_ATTEMPTS):
-            # A write on a broken connection can still become visible until the next writing connection exists.
+            # A write that was sent on a broken connection can still commit until the writer has reconnected, so wait
+            # for that.
             if writer is not None and not writer.leads:
                 await writer.connected()
             try:
@@ -206,14 +218,15 @@ class PostgresqlStore:
             else:
                 keys.append(key.encode())
                 values.append(value)
-        began = perf_counter()
+        started = perf_counter()
         if keys or removed:
             await self._opened().write(keys, values, removed)
         group.done.set_result(None)
-        self._commits.observe(perf_counter() - began)
+        self._commits.observe(perf_counter() - started)
         self._rows.observe(len(group.rows))
 
     def _opened(self) -> Writer:
+        """Return the writer. Raises StoreError if the store is not open."""
         if self._writer is None:
             raise StoreError("postgresql: the store is not open")
         return self._writer

@@ -1,10 +1,11 @@
-"""The connection that leads, and the only one that writes.
+"""The leader's connection, which is the only one that writes.
 
-It holds an advisory lock, which ends together with the connection, so only one server leads at a time. Taking the lead
-also increases the *epoch* in the leader table. A group of batches is written only if the epoch is still the one of its
-server, so a server that was cut off without knowing it can no longer write. The same statement records the number of
-the group. If the connection breaks during a write, this number shows whether the group was written. It is read after
-the lock has been taken again, because by then the old connection and its statement have ended.
+It holds an advisory lock, which is released when the connection closes, so there is only one leader at a time. Becoming
+the leader also increments the *epoch* in the leader table, which acts as a fencing token: a group of batches is written
+only if the epoch is still its server's, so a server that was cut off without noticing can no longer write. The same
+statement records the group's sequence number. If the connection breaks during a write, this number shows whether the
+group was written. It is read after the lock has been reacquired, because by then the old connection and its statement
+have terminated.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _log = logging.getLogger(__name__)
 PATIENCE = 10.0
 """How many seconds requests wait for a broken connection to be replaced."""
 HEARTBEAT = 2.0
-"""Seconds between checks of an idle connection, and the time limit of a check."""
+"""The interval between health checks of an idle connection, and the timeout of each check, in seconds."""
 _RETRY = 0.25
 
 _LOCK = "SELECT pg_try_advisory_lock(to_regclass($1::text)::oid::bigint)"
@@ -43,11 +44,14 @@ _SETTINGS = (  # only existing ones: PostgreSQL 11 has no tcp_user_timeout
 
 
 class Writer:
-    """Leads from ``open`` to ``close``, unless another server takes over. Reconnects automatically."""
+    """Holds the leadership from ``open`` to ``close``, unless another server acquires it. Reconnects automatically."""
 
     def __init__(self, database: Database, *, lease: bool, patience: float, heartbeat: float) -> None:
-        """``lease``: other servers wait to lead. If this one has not reached the database for ``patience`` seconds, it
-        must assume that it no longer leads."""
+        """Create the writer. Set ``lease`` if other servers are waiting to become the leader.
+
+        With ``lease``, a server that has not reached the database for ``patience`` seconds must assume that it has lost
+        the leadership. ``heartbeat`` is the health check interval in seconds.
+        """
         self._database = database
         self._lease = lease
         self._patience = patience
@@ -62,7 +66,7 @@ class Writer:
         self._up = asyncio.Event()
         self._down = asyncio.Event()
         self._since = 0.0  # when the connection broke
-        self._heard = 0.0  # when the database last answered on this connection
+        self._heard = 0.0  # when the database last responded on this connection
         self._reason: StoreError = StoreUnreachable("postgresql: not connected")
         self._lost: StoreError | None = None
         self._keeping: asyncio.Task[None] | None = None
@@ -84,7 +88,10 @@ class Writer:
         return self._connection is not None
 
     async def open(self) -> None:
-        """Take the lead. Raises StoreInUse if another server is using the store, StoreError, or one of FAILURES."""
+        """Acquire the leader lock and start a new epoch.
+
+        Raises StoreInUse if another server holds the lock, and otherwise StoreError or one of DATABASE_ERRORS.
+        """
         connection = await self._connect()
         if connection is None:
             raise StoreInUse("postgresql: another server has the store in use: stop that one, or set ha_enabled")
@@ -97,9 +104,9 @@ class Writer:
         self._keeping = asyncio.create_task(self._keep())
 
     async def close(self) -> None:
-        """Stop leading, so that another server can take over."""
-        keeping, self._keeping = self._keeping, None
-        await tasks.end(keeping)
+        """Release the leader lock, so that another server can acquire it."""
+        monitor_task, self._keeping = self._keeping, None
+        await tasks.end(monitor_task)
         connection, self._connection = self._connection, None
         if connection is not None:
             await _end(connection)
@@ -108,7 +115,7 @@ class Writer:
         self._up.set()
 
     async def deposed(self) -> StoreError:
-        """Return when this server has permanently lost the lead, with the reason."""
+        """Wait until this server has permanently lost the leadership, and return the reason."""
         while self._lost is None:
             self._down.clear()
             await self._down.wait()
@@ -119,14 +126,17 @@ class Writer:
         while (connection := self._connection) is None:
             if self._lost is not None:
                 raise self._lost
-            left = self._since + self._patience - asyncio.get_running_loop().time()
-            if left <= 0:
+            remaining = self._since + self._patience - asyncio.get_running_loop().time()
+            if remaining <= 0:
                 raise StoreUnreachable(str(self._reason))
-            await wait_at_most(left, self._up)
+            await wait_at_most(remaining, self._up)
         return connection
 
     async def write(self, keys: Sequence[bytes], values: Sequence[bytes], removed: Sequence[bytes]) -> None:
-        """Write a group durably. Raises OutcomeUnknown, or, if nothing was written, StoreError or one of FAILURES."""
+        """Write a group durably, resending it after a reconnect if necessary.
+
+        Raises OutcomeUnknown if it may have been written, and StoreError or one of DATABASE_ERRORS if it was not.
+        """
         number = self._number + 1
         try:
             while True:
@@ -137,7 +147,7 @@ class Writer:
                         raise OutcomeUnknown(str(error)) from error
                     raise
                 if self._sending and self._recorded == number:
-                    break  # it was written, and only the answer was lost
+                    break  # it was written, and only the response was lost
                 self._sending = True
                 try:
                     async with self._turn:
@@ -161,7 +171,10 @@ class Writer:
     # The connection
 
     async def _connect(self) -> AsyncConnection | None:
-        """Connect and take the lock. Returns None if it is taken. Raises StoreError or one of FAILURES."""
+        """Connect and try to acquire the lock. Return None if another connection holds it.
+
+        Raises StoreError or one of DATABASE_ERRORS.
+        """
         connection, session = await self._database.connect(), self._database.url.session
         try:
             await rows(connection, _SESSION)
@@ -172,8 +185,8 @@ class Writer:
                 return connection
             epoch, _ = await self._leader(connection, self._state)
             if self._epoch and epoch == self._epoch:
-                # No other server has led since: the lock belongs to our own old connection, whose end the database has
-                # not noticed.
+                # The epoch is unchanged, so the lock is held by this server's old connection, which the database has
+                # not yet noticed is dead.
                 await rows(
                     connection,
                     "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND pid = $1",
@@ -188,15 +201,19 @@ class Writer:
         return None
 
     async def _leader(self, connection: AsyncConnection, statement: str) -> tuple[int, int]:
-        """The epoch and the number of commits from the leader table. Raises StoreError or one of FAILURES."""
-        found = await rows(connection, statement)
-        if not found:
+        """Run ``statement`` on the leader table, and return the epoch and the number of commits.
+
+        Raises StoreError or one of DATABASE_ERRORS.
+        """
+        result = await rows(connection, statement)
+        if not result:
             name = self._database.leader_name
             raise StoreError(f"postgresql: the table {name} is empty: add its row, (1, {SCHEMA}, 0, 0)")
-        ((epoch, commits),) = found
+        ((epoch, commits),) = result
         return epoch, commits
 
     def _adopt(self, connection: AsyncConnection, recorded: int) -> None:
+        """Start writing on a connection that holds the lock. ``recorded`` is the last group number in the database."""
         self._recorded = recorded
         self._heard = asyncio.get_running_loop().time()
         self._connection = connection
@@ -219,6 +236,7 @@ class Writer:
         _log.warning("the connection for writing broke, reconnecting: %s", self._reason)
 
     def _depose(self, reason: str) -> StoreError:
+        """Give up the leadership permanently, wake all waiters, and return the error that explains why."""
         self._lost = self._lost or StoreError(f"postgresql: this server does not lead any more: {reason}")
         if self._connection is not None:
             self._drop(self._connection, self._lost)
@@ -240,7 +258,7 @@ class Writer:
             try:
                 async with limit:
                     await self._again()
-            except Exception as error:  # whatever it is, it may pass
+            except Exception as error:  # any error may be transient
                 if not limit.expired():
                     self._explain(error)
             if self._connection is None:
@@ -250,18 +268,20 @@ class Writer:
                 await asyncio.sleep(_RETRY)
 
     def _explain(self, error: Exception) -> None:
-        """Note why there is no new connection yet, for the log and for the requests that fail."""
+        """Record why reconnecting failed, for the log and for the requests that fail meanwhile."""
         reason = self._database.explain(error)
         if str(reason) != str(self._reason):
             _log.warning("still without a connection for writing: %s", reason)
         self._reason = reason
 
     async def _wait_down(self) -> None:
+        """Wait until the connection is lost."""
         while self._connection is not None:
             self._down.clear()
             await self._down.wait()
 
     async def _look(self) -> None:
+        """Ping the connection if it is idle, and drop it if the ping fails."""
         connection = self._connection
         if connection is None or self._turn.locked():
             return
@@ -274,7 +294,7 @@ class Writer:
                 self._drop(connection, error)
 
     async def _again(self) -> None:
-        """Take the lock again, if no other server has led in the meantime."""
+        """Reconnect and reacquire the lock. Step down if another server has been leader, or if commits were lost."""
         connection = await self._connect()
         if connection is None:
             self._explain(StoreUnreachable("postgresql: another connection holds the lock for writing"))

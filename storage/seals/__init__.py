@@ -18,13 +18,14 @@ class WrongSealKey(StoreError):
 
 
 class Seal(Protocol):
-    """Wraps the root key, so that the store can contain it.
+    """Wraps (encrypts) the root key, so that it can be kept in the store.
 
-    A seal that has access to its key (a key file, a cloud KMS, another server's transit engine) unseals the server at
-    start. People then hold *recovery* shares, which can only authorize operations. For ``shamir``, the key consists of
-    people's shares: see ``storage/seals/shamir.py``.
+    A seal that has access to its key (a key file, a cloud KMS, another server's transit engine) unseals the server
+    automatically at startup. Operators then hold *recovery* shares, which can only authorize operations. For
+    ``shamir``, the key is combined from the operators' shares: see ``storage/seals/shamir.py``.
 
-    Its entry point names the class. ``from_config`` creates an instance from the block in the configuration.
+    A seal's entry point names its class. ``from_config`` creates an instance from the ``seal`` block of the
+    configuration.
     """
 
     type: ClassVar[str]
@@ -32,7 +33,7 @@ class Seal(Protocol):
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
-        """Create a seal. Raises InvalidRequest that names the missing, wrong or unknown setting."""
+        """Create a seal from its configuration block. Raises InvalidRequest, naming the missing or invalid setting."""
         ...
 
     async def wrap(self, plaintext: bytes) -> bytes:
@@ -52,9 +53,11 @@ class Seal(Protocol):
 
 @runtime_checkable
 class Versioned(Protocol):
-    """An additional method for seals whose key has versions."""
+    """An optional interface for seals whose key has versions."""
 
     async def is_current(self, wrapped: bytes) -> bool:
-        """Return whether this was wrapped with the newest version of the key. If not, an unsealed server wraps its root
-        key again. Raises StoreError if the seal cannot be reached."""
+        """Return whether ``wrapped`` was wrapped with the newest version of the key.
+
+        If not, an unsealed server rewraps its root key. Raises StoreError if the seal cannot be reached.
+        """
         ...

@@ -1,4 +1,4 @@
-"""The seal whose key is in AWS's Key Management Service."""
+"""Auto-unseal with AWS Key Management Service (KMS)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class AwsKmsSeal(KeeperSeal):
     type: ClassVar[str] = "awskms"
 
     def __init__(self, key: str, kms: AwsKms) -> None:
-        """``key``: the id, ARN or alias of the key."""
+        """Use the KMS key whose ID, ARN or alias is ``key``."""
         self._key, self._kms = key, kms
 
     @classmethod
@@ -36,14 +36,14 @@ class AwsKmsSeal(KeeperSeal):
             access_key=settings.text("access_key"), secret_key=settings.text("secret_key"),
             session_token=settings.text("session_token"), credentials_file=settings.text("shared_creds_filename"),
             profile=settings.text("shared_creds_profile"),
-            pod_role={f"AWS_{name.upper()}": given for name in _OF_POD_ROLE if (given := settings.text(name))},
+            pod_role={f"AWS_{name.upper()}": value for name in _OF_POD_ROLE if (value := settings.text(name))},
         )  # fmt: skip
         settings.finish()
         return cls(key, kms)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        answer = self._kms.ask("Encrypt", KeyId=self._key, Plaintext=b64encode(plaintext).decode())
-        return rest.text(answer, "KeyId"), rest.data(answer, "CiphertextBlob")
+        response = self._kms.ask("Encrypt", KeyId=self._key, Plaintext=b64encode(plaintext).decode())
+        return rest.text(response, "KeyId"), rest.data(response, "CiphertextBlob")
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         try:

@@ -1,4 +1,4 @@
-"""Requests to AWS's Key Management Service (docs.aws.amazon.com/kms/latest/APIReference)."""
+"""A client for AWS Key Management Service (docs.aws.amazon.com/kms/latest/APIReference)."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _METADATA = "http://169.254.169.254"
 
 
 class Refused(StoreError):
-    """AWS KMS has answered with an error. ``code``: its name."""
+    """AWS KMS returned an error. ``code`` is the error's name."""
 
     def __init__(self, code: str, reason: str) -> None:
         super().__init__(f"AWS KMS answered {code}: {reason}")
@@ -40,13 +40,18 @@ class Refused(StoreError):
 
 
 class AwsKms:
+    """A blocking client for AWS KMS, for use in worker threads."""
+
     def __init__(
         self, transport: rest.Transport, *, server_credentials: Permission, region: str = "", endpoint: str = "",
         access_key: str = "", secret_key: str = "", session_token: str = "", credentials_file: str = "",
         profile: str = "", pod_role: Mapping[str, str] = NOTHING, seconds: float = REQUEST_SECONDS,
     ) -> None:  # fmt: skip
-        """Without an ``access_key``, the server's own credentials are used. ``credentials_file``, ``profile``,
-        ``pod_role``: see OwnCredentials. ``seconds``: time limit for an answer. Raises InvalidRequest."""
+        """Configure the client. Without an ``access_key``, the server's own AWS credentials are used.
+
+        See ``OwnCredentials`` for ``credentials_file``, ``profile`` and ``pod_role``. ``seconds`` is the request
+        timeout. Raises InvalidRequest if a setting is invalid.
+        """
         if bool(access_key) != bool(secret_key):
             raise InvalidRequest("access_key and secret_key go together: in the configuration or in the environment")
         if not access_key:
@@ -56,56 +61,69 @@ class AwsKms:
         except ValueError as error:
             raise InvalidRequest(str(error)) from None
         self._given = Credentials(access_key, secret_key, session_token) if access_key else None
-        alone = os.environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true"
+        metadata_disabled = os.environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true"
         self._own = OwnCredentials(
-            metadata=os.environ.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") or ("" if alone else _METADATA),
+            metadata=os.environ.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") or ("" if metadata_disabled else _METADATA),
             files_first=True, profile=profile, file=credentials_file, pod_role=pod_role,
         )  # fmt: skip
         self._allowed, self._seconds = server_credentials, seconds
         self._transport, self._http = transport, transport.connected("AWS_CA_BUNDLE")
 
     def ask(self, operation: str, **body: Any) -> rest.Answer:
-        """Return the answer to an operation, such as ``Encrypt``. Binary data is in base64. Raises StoreError, and
-        Refused if AWS KMS answers with an error."""
+        """Call a KMS operation, such as ``Encrypt``, and return the response. Binary data is in base64.
+
+        Raises AwsKmsError if AWS KMS returns an error, and StoreError if there is no valid response.
+        """
         return self._transport.wait(self._ask(operation, orjson.dumps(body)))
 
     async def _ask(self, operation: str, body: bytes) -> rest.Answer:
-        clock, place = SystemClock(), urlsplit(self._url)
+        """Sign and send a request, and return the decoded response."""
+        clock, url_parts = SystemClock(), urlsplit(self._url)
         credentials = self._given or await own_credentials(
             self._own, clock, self._http, self._url, allowed=self._allowed
         )
         target = f"TrentService.{operation}"
-        headers = {"host": place.netloc, "content-type": "application/x-amz-json-1.1", "x-amz-target": target}
-        sent = signed(
-            credentials, self._region, clock.time(), "POST", place.path, {}, headers, sha256(body).hexdigest(), "kms"
+        headers = {"host": url_parts.netloc, "content-type": "application/x-amz-json-1.1", "x-amz-target": target}
+        signed_headers = signed(
+            credentials,
+            self._region,
+            clock.time(),
+            "POST",
+            url_parts.path,
+            {},
+            headers,
+            sha256(body).hexdigest(),
+            "kms",
         )
         try:
             response = await self._http.request(
-                "POST", self._url, headers=sent, body=body, timeout=self._seconds,
+                "POST", self._url, headers=signed_headers, body=body, timeout=self._seconds,
                 retries=partial(AwsRetries, repeatable=False),
             )  # fmt: skip
         except TransportError as error:
             raise StoreError(f"AWS KMS cannot be reached: {error}") from None
-        answer = object_in(response.body)
-        if answer is None:
+        result = object_in(response.body)
+        if result is None:
             raise StoreError(f"AWS KMS answered {response.status} without a JSON object")
         if response.status != 200:
-            code, reason = answer.get("__type"), answer.get("message") or answer.get("Message")
+            code, reason = result.get("__type"), result.get("message") or result.get("Message")
             # The lines after the first one repeat the request, including its session token
             raise Refused(str(code).rpartition("#")[2], str(reason).partition("\n")[0])
-        return answer
+        return result
 
 
 def _place(region: str, endpoint: str, profile: Mapping[str, str]) -> tuple[str, str]:
-    """Return the region and the URL of AWS KMS. What is not given comes from the environment or from a profile
-    (docs.aws.amazon.com/sdkref/latest/guide/settings-reference.html)."""
+    """Return the region and URL of AWS KMS, taking missing values from the environment or the AWS profile.
+
+    See docs.aws.amazon.com/sdkref/latest/guide/settings-reference.html.
+    """
 
     def setting(name: str) -> str:
         return os.environ.get(f"AWS_{name.upper()}") or profile.get(name, "")
 
     region = region or setting("region") or os.environ.get("AWS_DEFAULT_REGION") or _DEFAULT_REGION
-    found = endpoint or setting("endpoint_url_kms") or setting("endpoint_url")
-    if not found:
+    resolved = endpoint or setting("endpoint_url_kms") or setting("endpoint_url")
+    if not resolved:
         fips, dual_stack = (setting(f"use_{name}_endpoint").lower() == "true" for name in ("fips", "dualstack"))
-        found = f"https://{regional_host('kms-fips' if fips else 'kms', region, dual_stack=dual_stack)}"
-    return region, found.rstrip("/") + "/"
+        resolved = f"https://{regional_host('kms-fips' if fips else 'kms', region, dual_stack=dual_stack)}"
+    return region, resolved.rstrip("/") + "/"

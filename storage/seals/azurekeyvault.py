@@ -1,4 +1,4 @@
-"""The seal whose key is in an Azure Key Vault, or in a Managed HSM."""
+"""Auto-unseal with Azure Key Vault or Managed HSM."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class AzureKeyVaultSeal(KeeperSeal):
     type: ClassVar[str] = "azurekeyvault"
 
     def __init__(self, key: str, vault: KeyVault) -> None:
-        """``key``: the name of the key."""
+        """Use the key named ``key`` in ``vault``."""
         self._key, self._vault = key, vault
 
     @classmethod
@@ -44,13 +44,16 @@ class AzureKeyVaultSeal(KeeperSeal):
         return cls(key, vault)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        described = self._vault.ask(f"{self._key}/")  # an empty version means the newest
-        key = described.get("key")
+        response = self._vault.ask(f"{self._key}/")  # an empty version means the newest
+        key = response.get("key")
         newest = _name(rest.text(key if isinstance(key, dict) else {}, "kid"))
         return newest, self._vault.use(newest, "wrapkey", _ALGORITHM, plaintext)
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
-        """``key_id`` is the version of the key. Some versions of Vault store the ciphertext as base64url."""
+        """Decrypt a value stored by Vault or OpenBao. ``key_id`` is the key's version.
+
+        Some versions of Vault store the ciphertext as base64url.
+        """
         with suppress(ValueError, UnicodeDecodeError):
             ciphertext = b64decode(ciphertext + b"=" * (-len(ciphertext) % 4), altchars=b"-_", validate=True)
         return self.decrypt(f"{self._key}/{key_id}", ciphertext)

@@ -1,4 +1,4 @@
-"""Requests to Azure Key Vaults and Managed HSMs."""
+"""A client for Azure Key Vault and Managed HSM."""
 
 from __future__ import annotations
 
@@ -20,23 +20,28 @@ _API = {"api-version": "7.4"}
 
 
 class KeyVault:
+    """A blocking client for one Azure key vault, for use in worker threads."""
+
     def __init__(
         self, transport: rest.Transport, name: str, *, server_credentials: Permission, environment: str = "",
         domain: str = "", tenant: str = "", client: str = "", secret: str = "",
     ) -> None:  # fmt: skip
-        """``environment`` and ``domain``: the settings ``environment`` and ``resource``. Without a ``secret``, the
-        server's own credentials are used. ``client`` selects one of several identities. Raises InvalidRequest."""
-        place = cloud(environment)
+        """Configure the client. Without a ``secret``, the server's own Azure credentials are used.
+
+        ``environment`` and ``domain`` are the settings ``environment`` and ``resource``. ``client`` selects one of
+        several managed identities. Raises InvalidRequest if a setting is invalid.
+        """
+        azure_cloud = cloud(environment)
         if secret and not (tenant and client):
             raise InvalidRequest("client_secret needs client_id and tenant_id")
-        self._audience = f"https://{domain or place.key_vault}"
-        self._url = f"https://{name}.{domain or place.key_vault}"
+        self._audience = f"https://{domain or azure_cloud.key_vault}"
+        self._url = f"https://{name}.{domain or azure_cloud.key_vault}"
         if not secret:
             check_recipients("Azure", self._url, allowed=server_credentials)
         access = AzureAccess(
             tenant_id=tenant or os.environ.get("AZURE_TENANT_ID", ""),
             client_id=client or os.environ.get("AZURE_CLIENT_ID", ""), client_secret=secret,
-            login_endpoint=os.environ.get("AZURE_AUTHORITY_HOST", "").rstrip("/") or f"https://{place.login}",
+            login_endpoint=os.environ.get("AZURE_AUTHORITY_HOST", "").rstrip("/") or f"https://{azure_cloud.login}",
         )  # fmt: skip
         self._azure = AzureClient(
             access, SystemClock(), transport.connected(*rest.AUTHORITIES), server_credentials=server_credentials,
@@ -45,14 +50,16 @@ class KeyVault:
         self._transport = transport
 
     def ask(self, path: str, body: Mapping[str, str] | None = None) -> rest.Answer:
-        """Return the answer of ``/keys/PATH``. Without a ``body``, it is read. Raises StoreError, and Refused if the
-        key vault answers with an error."""
+        """POST ``body`` to ``/keys/PATH``, or GET it if there is no body, and return the response.
+
+        Raises KeyServiceError if the key vault returns an error, and StoreError if there is no valid response.
+        """
         return self._transport.wait(self._azure.ask(
             "GET" if body is None else "POST", self._url, f"/keys/{path}", _API, body, audience=self._audience,
             seconds=REQUEST_SECONDS, repeatable=False,
         ))  # fmt: skip
 
     def use(self, key: str, operation: str, algorithm: str, value: bytes) -> bytes:
-        """Return the result of an operation with ``key``, which is NAME/VERSION."""
+        """Run a cryptographic operation on ``value`` with ``key`` (NAME/VERSION), and return the result."""
         body = {"alg": algorithm, "value": for_url(value)}
         return rest.data(self.ask(f"{key}/{operation}", body), "value")

@@ -1,4 +1,4 @@
-"""The seal whose key is in Google Cloud's Key Management Service."""
+"""Auto-unseal with Google Cloud Key Management Service (KMS)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class GcpCkmsSeal(KeeperSeal):
     type: ClassVar[str] = "gcpckms"
 
     def __init__(self, key: str, kms: CloudKms) -> None:
-        """``key``: the resource name of the key."""
+        """Use the key whose resource name is ``key``."""
         self._key, self._kms = key, kms
 
     @classmethod
@@ -34,8 +34,8 @@ class GcpCkmsSeal(KeeperSeal):
         return cls(name, CloudKms(rest.Transport(), server_credentials=ANYWHERE, file=credentials, endpoint=endpoint))
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        answer = self._kms.ask(self._key, ":encrypt", {"plaintext": b64encode(plaintext).decode()})
-        return rest.text(answer, "name"), rest.data(answer, "ciphertext")
+        response = self._kms.ask(self._key, ":encrypt", {"plaintext": b64encode(plaintext).decode()})
+        return rest.text(response, "name"), rest.data(response, "ciphertext")
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         return self.decrypt(self._key, ciphertext)
@@ -43,9 +43,9 @@ class GcpCkmsSeal(KeeperSeal):
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         name = key.partition("/cryptoKeyVersions/")[0]  # the ciphertext contains the version
         try:
-            answer = self._kms.ask(name, ":decrypt", {"ciphertext": b64encode(ciphertext).decode()})
+            response = self._kms.ask(name, ":decrypt", {"ciphertext": b64encode(ciphertext).decode()})
         except rest.Refused as error:
             if error.answer == 400:
                 raise WrongSealKey(str(error)) from None
             raise
-        return rest.data(answer, "plaintext")
+        return rest.data(response, "plaintext")

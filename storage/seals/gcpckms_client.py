@@ -1,4 +1,4 @@
-"""Requests to Google Cloud's Key Management Service."""
+"""A client for Google Cloud Key Management Service."""
 
 from __future__ import annotations
 
@@ -17,12 +17,16 @@ _METADATA = "metadata.google.internal"
 
 
 class CloudKms:
+    """A blocking client for Google Cloud KMS, for use in worker threads."""
+
     def __init__(
         self, transport: rest.Transport, *, server_credentials: Permission, file: str = "", credentials: str = "",
         endpoint: str = "",
     ) -> None:  # fmt: skip
-        """``credentials``: the key of a service account. ``file``: the path of one that has it. If both are empty, the
-        server's own credentials are used, if this is permitted."""
+        """Authenticate with a service account key, given as ``credentials`` or as the path ``file``.
+
+        If both are empty, the server's own credentials are used, if ``server_credentials`` permits it.
+        """
         if not credentials:
             check_recipients("Google Cloud", *filter(None, [endpoint]), allowed=server_credentials)
         config = GoogleConfig(credentials=credentials, custom_endpoint={"cloudkms": endpoint} if endpoint else {})
@@ -34,7 +38,10 @@ class CloudKms:
         self._transport = transport
 
     def ask(self, name: str, operation: str, body: Mapping[str, object] | None = None) -> rest.Answer:
-        """Return the answer of the resource ``name``. ``operation``: such as ``:encrypt``; without a ``body``, what to
-        read, such as ``/publicKey``. Raises StoreError, and Refused if the service answers with an error."""
+        """Call an operation on the resource ``name``, and return the response.
+
+        ``operation`` is a method such as ``:encrypt`` or, without a ``body``, a path to read such as ``/publicKey``.
+        Raises KeyServiceError if the service returns an error, and StoreError if there is no valid response.
+        """
         method, path = "GET" if body is None else "POST", f"/v1/{quote(name)}{operation}"
         return self._transport.wait(self._google.ask(method, "cloudkms", path, body=body, repeatable=False))

@@ -1,4 +1,4 @@
-"""The seals of a server that unseals automatically. Each wraps the root key, and any one can unseal the server."""
+"""The auto-unseal seals of a server. Each wraps the root key, and any one of them can unseal the server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .shamir import ShamirSeal
 _log = logging.getLogger(__name__)
 
 SEVERAL: Final = "multiseal"
-"""The type of several seals together, as in Vault."""
+"""The seal type of several seals combined, as in Vault."""
 _MAGIC = b"caveau seals 1\n"
 _PROBE = b"can this be wrapped"
 
@@ -28,8 +28,11 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Examination:
-    """The state of the wrapped root key. ``complete``: every seal that can be reached has wrapped it with the newest
-    version of its key, and no seal outside the group has. ``failures``: errors of the other seals, by name."""
+    """The result of checking the seals against the wrapped root key.
+
+    ``complete`` is whether every reachable seal has wrapped it with its newest key version, and no seal outside the
+    group has. ``failures`` holds the errors of the unreachable seals, by name.
+    """
 
     complete: bool
     failures: Mapping[str, str]
@@ -54,15 +57,19 @@ class SealGroup:
         return tuple(self._seals)
 
     def may_open(self, type_: str, wrapped: bytes) -> bool:
-        """Return whether one of these seals may have wrapped this. If a single seal did, only its type ``type_`` is
-        known."""
+        """Return whether one of these seals may have wrapped ``wrapped``, without contacting them.
+
+        If a single seal wrapped it, only that seal's type ``type_`` is known.
+        """
         if type_ == SEVERAL:
             return not self._seals.keys().isdisjoint(_parts(wrapped))
         return any(seal.type == type_ for seal in self._seals.values())
 
     async def wrap(self, plaintext: bytes) -> bytes:
-        """Wrap with every seal that can be reached. Raises StoreError if there is none. The others are left out until
-        the next ``examine``."""
+        """Wrap with every reachable seal. Raises StoreError if none is reachable.
+
+        Unreachable seals are left out until a later ``check_health`` leads to a rewrap.
+        """
         if len(self._seals) == 1:
             return await next(iter(self._seals.values())).wrap(plaintext)
         wrapped, failures = await _all({name: seal.wrap(plaintext) for name, seal in self._seals.items()})
@@ -105,12 +112,12 @@ class SealGroup:
 
 
 ServerSeal = ShamirSeal | SealGroup
-"""The seal of a server: either key shares that people hold, or seals that unseal the server automatically."""
+"""The seal of a server: either Shamir key shares, or a group of auto-unseal seals."""
 
 
 async def _all(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[str, StoreError]]:
     """Run ``work`` concurrently. Return the results and the StoreErrors, both by name."""
-    given: dict[str, T] = {}
+    succeeded: dict[str, T] = {}
     failures: dict[str, StoreError] = {}
     results = await asyncio.gather(*work.values(), return_exceptions=True)
     for name, result in zip(work, results, strict=True):
@@ -119,8 +126,8 @@ async def _all(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[str
         elif isinstance(result, BaseException):
             raise result
         else:
-            given[name] = result
-    return given, failures
+            succeeded[name] = result
+    return succeeded, failures
 
 
 async def _is_current(seal: Seal, wrapped: bytes | None) -> bool:
@@ -132,7 +139,10 @@ async def _is_current(seal: Seal, wrapped: bytes | None) -> bool:
 
 
 def _parts(wrapped: bytes) -> dict[str, bytes]:
-    """Return the wrapped form of each seal by name; empty if a single seal has wrapped this. Raises WrongSealKey."""
+    """Return each seal's wrapped form by name, or an empty mapping if a single seal wrapped the value.
+
+    Raises WrongSealKey if the value is corrupt.
+    """
     if not wrapped.startswith(_MAGIC):
         return {}
     try:
@@ -142,8 +152,10 @@ def _parts(wrapped: bytes) -> dict[str, bytes]:
 
 
 def _combined(failures: Mapping[str, StoreError]) -> StoreError:
-    """Combine errors into one. It is WrongSealKey only if every key was wrong, since an unreachable seal is worth
-    another attempt."""
+    """Combine the seals' errors into one.
+
+    It is WrongSealKey only if every key was wrong, because an unreachable seal is worth a retry.
+    """
     if len(failures) == 1:
         return next(iter(failures.values()))
     text = "; ".join(f"{name}: {error}" for name, error in failures.items())

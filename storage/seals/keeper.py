@@ -1,4 +1,4 @@
-"""The base class of seals whose key never leaves its keeper: a cloud's key service or a hardware module."""
+"""The base class of seals whose key never leaves a cloud KMS or a hardware security module (HSM)."""
 
 from __future__ import annotations
 
@@ -12,32 +12,34 @@ from . import WrongSealKey
 
 _T = TypeVar("_T")
 
-REQUEST_SECONDS = 10.0  # time limit for one answer from the keeper
-_SECONDS = 30.0  # time limit for an operation, which may need several answers
+REQUEST_SECONDS = 10.0  # timeout for one request to the KMS or HSM
+_SECONDS = 30.0  # an operation may need several requests
 _VERSION = b"\x01"
 _PROBE = b"which key is the newest?"
 
 
 class KeeperSeal(ABC):
-    """A seal whose keeper encrypts and decrypts. An attacker on this server can use the key, but not steal it.
+    """A seal that delegates encryption to a KMS or HSM. An attacker on this server can use the key, but not steal it.
 
-    Wrapped form: version (1 byte), length of the key's name (2), its name, ciphertext.
+    The wrapped form is a version (1 byte), the length of the key's name (2 bytes), the name, and the ciphertext.
     """
 
     type: ClassVar[str]
 
     @abstractmethod
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        """Return the name of the newest key, which differs from those of older keys, and the ciphertext. Raises
-        StoreError.
+        """Encrypt with the newest key, and return that key's name and the ciphertext. Raises StoreError on failure.
 
-        This method and ``decrypt`` are called in a thread.
+        The name must differ from those of older keys and versions. This method and ``decrypt`` are called in a worker
+        thread.
         """
 
     @abstractmethod
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
-        """Return the plaintext. ``key``: the name that ``encrypt`` returned. Raises WrongSealKey, and StoreError if
-        there is no answer."""
+        """Decrypt ``ciphertext`` with ``key``, which is the name that ``encrypt`` returned.
+
+        Raises WrongSealKey if the key is wrong, and StoreError if the KMS or HSM does not respond.
+        """
 
     async def wrap(self, plaintext: bytes) -> bytes:
         key, ciphertext = await self._in_time(lambda: self.encrypt(plaintext))
@@ -52,23 +54,27 @@ class KeeperSeal(ABC):
         return await self._in_time(lambda: self.decrypt(key, ciphertext))
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
-        """Decrypt what a server of Vault or OpenBao has stored. ``key_id`` is its name for the key or its version.
-        Raises the same errors as ``decrypt``."""
+        """Decrypt a value that a Vault or OpenBao server stored. ``key_id`` is its name for the key or key version.
+
+        Raises the same errors as ``decrypt``.
+        """
         return self.decrypt(key_id, ciphertext)
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
-        """Like ``OpensOldData.unwrap_old``."""
+        """Run ``decrypt_old`` in a worker thread. Implements ``OpensOldData``."""
         return await self._in_time(lambda: self.decrypt_old(key_id, ciphertext))
 
     async def is_current(self, wrapped: bytes) -> bool:
+        """Return whether ``wrapped`` can be unwrapped and was wrapped with the newest key."""
         await self.unwrap(wrapped)
         newest, _ = await self._in_time(lambda: self.encrypt(_PROBE))
         return newest == _parts(wrapped)[0]
 
     async def close(self) -> None:  # noqa: B027 # few have anything to close
-        """Do nothing: connections end with the operation or with the process."""
+        """Do nothing by default: connections are closed after each operation, or when the process exits."""
 
     async def _in_time(self, operation: Callable[[], _T]) -> _T:
+        """Run a blocking operation in a worker thread. Raises StoreError if it times out."""
         try:
             async with asyncio.timeout(_SECONDS):
                 return await asyncio.to_thread(operation)
@@ -77,7 +83,7 @@ class KeeperSeal(ABC):
 
 
 def _parts(wrapped: bytes) -> tuple[str, bytes]:
-    """Return the name of the key and the ciphertext."""
+    """Split a wrapped value into the key's name and the ciphertext. Raises WrongSealKey if it is malformed."""
     end = 3 + int.from_bytes(wrapped[1:3], "big")
     if wrapped[:1] != _VERSION or len(wrapped) <= end:
         raise WrongSealKey("what is stored was not wrapped by this seal, or was cut short")

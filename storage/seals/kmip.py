@@ -1,4 +1,4 @@
-"""The seal whose key is in a key manager that supports KMIP."""
+"""Auto-unseal with a key management server that supports KMIP."""
 
 from __future__ import annotations
 
@@ -25,8 +25,10 @@ class KmipSeal(KeeperSeal):
         self, host: str, port: int, key: str, context: ssl.SSLContext, *, server_name: str = "",
         seconds: float = REQUEST_SECONDS,
     ) -> None:  # fmt: skip
-        """``server_name``: the name in the server's certificate, if it differs from ``host``. ``seconds``: the time
-        limit for an answer."""
+        """Configure the connection. ``seconds`` is the request timeout.
+
+        ``server_name`` is the name in the server's certificate, if it differs from ``host``.
+        """
         self._key = key
         self._server = (host, port, context, server_name or host, seconds)
 

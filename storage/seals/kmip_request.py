@@ -45,7 +45,7 @@ _WRONG_KEY = {
 
 
 class Refused(StoreError):
-    """The server has answered with an error."""
+    """The KMIP server returned an error."""
 
     def __init__(self, reason: ResultReason, message: str) -> None:
         super().__init__(f"the KMIP server answered {reason.name}: {message}")
@@ -59,9 +59,9 @@ class Connection:
         self._protocol = protocol
         self._version = _OLDEST
         offered = [ProtocolVersion(*version) for version in _VERSIONS]
-        answer = self._ask(Operation.DISCOVER_VERSIONS, payloads.DiscoverVersionsRequestPayload(offered))
-        spoken = {(version.major, version.minor) for version in answer.protocol_versions}
-        self._version = max(spoken & _VERSIONS.keys(), default=_OLDEST)
+        response = self._ask(Operation.DISCOVER_VERSIONS, payloads.DiscoverVersionsRequestPayload(offered))
+        supported = {(version.major, version.minor) for version in response.protocol_versions}
+        self._version = max(supported & _VERSIONS.keys(), default=_OLDEST)
 
     @classmethod
     @contextmanager
@@ -75,14 +75,14 @@ class Connection:
                 yield cls(KMIPProtocol(secure))
         except StoreError:
             raise
-        except Exception as error:  # the library has no common class for errors in answers
+        except Exception as error:  # the library has no base class for its errors
             raise StoreError(f"{host}:{port} cannot be reached: {str(error) or type(error).__name__}") from None
 
     def encrypt(self, key: str, plaintext: bytes) -> bytes:
         nonce = os.urandom(_NONCE_SIZE)
         request = payloads.EncryptRequestPayload(key, _AES_GCM, plaintext, nonce)
-        answer = self._ask(Operation.ENCRYPT, request)
-        return bytes(nonce + answer.data + (answer.auth_tag or b""))
+        response = self._ask(Operation.ENCRYPT, request)
+        return bytes(nonce + response.data + (response.auth_tag or b""))
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         """Decrypt what ``encrypt`` returned. Raises WrongSealKey."""
@@ -99,16 +99,16 @@ class Connection:
             raise
 
     def _ask(self, operation: Operation, payload: Any) -> Any:
-        """Send a request and return the payload of the answer. Raises Refused."""
-        version, stream, answer = _VERSIONS[self._version], BytearrayStream(), ResponseMessage()
+        """Send a request and return the payload of the response. Raises KmipError if the operation fails."""
+        version, stream, response = _VERSIONS[self._version], BytearrayStream(), ResponseMessage()
         header = RequestHeader(protocol_version=ProtocolVersion(*self._version), batch_count=BatchCount(1))
         item = RequestBatchItem(
             operation=primitives.Enumeration(Operation, operation, tag=Tags.OPERATION), request_payload=payload
         )
         RequestMessage(request_header=header, batch_items=[item]).write(stream, version)
         self._protocol.write(stream.buffer)
-        answer.read(self._protocol.read(), version)
-        (result,) = answer.batch_items
+        response.read(self._protocol.read(), version)
+        (result,) = response.batch_items
         if result.result_status.value != ResultStatus.SUCCESS:
             message = result.result_message
             raise Refused(result.result_reason.value, message.value if message else "no reason given")

@@ -1,4 +1,4 @@
-"""Signatures for requests to Oracle's cloud: version 1, based on draft-cavage-http-signatures-08 with RSA-SHA256."""
+"""Signs requests to Oracle Cloud (OCI): version 1, based on draft-cavage-http-signatures-08 with RSA-SHA256."""
 
 from __future__ import annotations
 
@@ -19,26 +19,29 @@ _FILE = "~/.oci/config"
 
 
 class Signature:
-    """Signs requests. ``key_id``: TENANCY/USER/FINGERPRINT."""
+    """Signs requests with an API key. ``key_id`` has the form TENANCY/USER/FINGERPRINT."""
 
     def __init__(self, key_id: str, key: RSAPrivateKey) -> None:
         self._key_id, self._key = key_id, key
 
     @classmethod
     def from_profile(cls) -> Self:
-        """Read a profile from the configuration file of Oracle's tools. Raises OSError and ValueError."""
-        place, name = os.environ.get("OCI_CONFIG_FILE") or _FILE, os.environ.get("OCI_CONFIG_PROFILE") or "DEFAULT"
+        """Load the API key of a profile in the OCI CLI's configuration file. Raises OSError or ValueError."""
+        config_path, name = (
+            os.environ.get("OCI_CONFIG_FILE") or _FILE,
+            os.environ.get("OCI_CONFIG_PROFILE") or "DEFAULT",
+        )
         parser = configparser.ConfigParser(interpolation=None)
         try:
-            parser.read_string(Path(place).expanduser().read_text("utf-8-sig"), place)
+            parser.read_string(Path(config_path).expanduser().read_text("utf-8-sig"), config_path)
         except configparser.Error as error:
             raise ValueError(error.message) from None
         if name != parser.default_section and not parser.has_section(name):
-            raise ValueError(f"{place} has no profile {name}")
+            raise ValueError(f"{config_path} has no profile {name}")
         profile = parser[name]
-        missing = [each for each in ("tenancy", "user", "fingerprint", "key_file") if not profile.get(each)]
+        missing = [setting for setting in ("tenancy", "user", "fingerprint", "key_file") if not profile.get(setting)]
         if missing:
-            raise ValueError(f"profile {name} of {place} has no {missing[0]}")
+            raise ValueError(f"profile {name} of {config_path} has no {missing[0]}")
         pem = Path(profile["key_file"]).expanduser().read_bytes()
         try:
             key = load_pem_private_key(pem, profile.get("pass_phrase", "").encode() or None)
@@ -49,14 +52,22 @@ class Signature:
         return cls(f"{profile['tenancy']}/{profile['user']}/{profile['fingerprint']}", key)
 
     def headers(self, method: str, url: str, body: bytes, date: str) -> dict[str, str]:
-        """Return the headers of a request with a JSON body, and its signature. ``date``: RFC 9110 section 5.6.7."""
-        place = urlsplit(url)
-        sent = {
-            "date": date, "host": place.netloc, "content-length": str(len(body)), "content-type": "application/json",
+        """Return the headers, including the signature, for a request with a JSON body.
+
+        ``date`` is an HTTP date (RFC 9110 section 5.6.7).
+        """
+        url_parts = urlsplit(url)
+        request_headers = {
+            "date": date,
+            "host": url_parts.netloc,
+            "content-length": str(len(body)),
+            "content-type": "application/json",
             "x-content-sha256": b64encode(hashlib.sha256(body).digest()).decode(),
-        }  # fmt: skip
-        signed = {"date": date, "(request-target)": f"{method.lower()} {place.path}", **sent}
+        }
+        signed = {"date": date, "(request-target)": f"{method.lower()} {url_parts.path}", **request_headers}
         text = "\n".join(f"{name}: {value}" for name, value in signed.items())
         signature = b64encode(self._key.sign(text.encode(), PKCS1v15(), SHA256())).decode()
         fields = {"keyId": self._key_id, "algorithm": "rsa-sha256", "headers": " ".join(signed), "signature": signature}
-        return sent | {"authorization": 'Signature version="1",' + ",".join(f'{k}="{v}"' for k, v in fields.items())}
+        return request_headers | {
+            "authorization": 'Signature version="1",' + ",".join(f'{k}="{v}"' for k, v in fields.items())
+        }

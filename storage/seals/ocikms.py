@@ -1,4 +1,4 @@
-"""The seal whose key is in a vault of Oracle's cloud."""
+"""Auto-unseal with Oracle Cloud Infrastructure (OCI) KMS."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class OciKmsSeal(KeeperSeal):
     type: ClassVar[str] = "ocikms"
 
     def __init__(self, key: str, endpoint: str) -> None:
-        """``key``: the OCID of the key. ``endpoint``: the URL of its vault for cryptographic operations."""
+        """Use the key whose OCID is ``key``. ``endpoint`` is the URL of its vault's cryptographic endpoint."""
         self._key, self._endpoint = key, endpoint.rstrip("/")
         self._transport = rest.Transport()
         self._client = self._transport.connected(*rest.AUTHORITIES)
@@ -35,20 +35,20 @@ class OciKmsSeal(KeeperSeal):
         key = settings.required("key_id", "VAULT_OCIKMS_SEAL_KEY_ID", environment_first=True)
         endpoint = settings.required("crypto_endpoint", "VAULT_OCIKMS_CRYPTO_ENDPOINT", environment_first=True)
         settings.text("management_endpoint")  # not needed: crypto_endpoint also returns the key's version
-        by_key = settings.text("auth_type_api_key")
+        use_api_key = settings.text("auth_type_api_key")
         settings.finish()
         if urlsplit(endpoint).scheme not in ("http", "https"):
             raise InvalidRequest("crypto_endpoint is a URL, https://...")
         try:
-            if not parse_bool(by_key):
+            if not parse_bool(use_api_key):
                 raise InvalidRequest('auth_type_api_key has to be "true": instance principals are not supported')
         except ValueError as error:
             raise InvalidRequest(f"auth_type_api_key: {error}") from None
         return cls(key, endpoint)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        answer = self._ask("encrypt", {"keyId": self._key, "plaintext": b64encode(plaintext).decode()})
-        return f"{self._key} {rest.text(answer, 'keyVersionId')}", rest.text(answer, "ciphertext").encode()
+        response = self._ask("encrypt", {"keyId": self._key, "plaintext": b64encode(plaintext).decode()})
+        return f"{self._key} {rest.text(response, 'keyVersionId')}", rest.text(response, "ciphertext").encode()
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         return self.decrypt(self._key, ciphertext)
@@ -64,12 +64,14 @@ class OciKmsSeal(KeeperSeal):
 
     @cached_property
     def _signature(self) -> Signature:
+        """The request signer, loaded on first use. Raises StoreError if the credentials are unusable."""
         try:
             return Signature.from_profile()
         except (OSError, ValueError) as error:
             raise StoreError(f"Oracle's credentials cannot be used: {error}") from None
 
     def _ask(self, operation: str, body: Mapping[str, str]) -> rest.Answer:
+        """Send a signed request for a KMS operation, and return the response."""
         url = f"{self._endpoint}/20180608/{operation}"
         headers = self._signature.headers("POST", url, orjson.dumps(body), formatdate(usegmt=True))
         return self._transport.wait(ask(

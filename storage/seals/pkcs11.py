@@ -1,4 +1,4 @@
-"""The seal whose key is in a hardware module, a smart card or a USB key with PKCS #11 (OASIS, version 2.40)."""
+"""Auto-unseal with an HSM, a smart card or a USB key through PKCS #11 (OASIS, version 2.40)."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ _WITHOUT_EFFECT = (
 class Pkcs11Seal(KeeperSeal):
     type: ClassVar[str] = "pkcs11"
 
-    def __init__(self, token: Pkcs11Token, use: Use, *, generates: bool = False) -> None:
-        """``generates``: whether to create a missing key."""
-        self._token, self._use, self._generates = token, use, generates
+    def __init__(self, token: Pkcs11Token, key_spec: Use, *, generates: bool = False) -> None:
+        """Use the key ``key_spec`` in ``token``. With ``generates``, a missing key is created."""
+        self._token, self._use, self._generates = token, key_spec, generates
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
@@ -54,7 +54,7 @@ class Pkcs11Seal(KeeperSeal):
         if digest not in keys.HASHES:
             raise InvalidRequest(f"rsa_oaep_hash is one of {', '.join(keys.HASHES)}")
         try:
-            use = keys.Use(
+            key_spec = keys.Use(
                 label=label, id=_hex(key_id), mechanism=keys.mechanism(mechanism), hash=digest,
                 hmac_label=hmac_label, hmac_id=_hex(hmac_id),
             )  # fmt: skip
@@ -63,14 +63,14 @@ class Pkcs11Seal(KeeperSeal):
                 library, pin, slot=int(slot, 0) if slot else None, label=token_label,
                 writes=parse_bool(writes) or creates,
             )  # fmt: skip
-            return cls(token, use, generates=creates)
+            return cls(token, key_spec, generates=creates)
         except ValueError as error:
             raise InvalidRequest(f'seal "pkcs11": {error}') from None
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         with self._token.session() as session:
-            use = self._use.on(session, generate=self._generates)
-            return str(use), use.encrypt(session, plaintext)
+            key_spec = self._use.on(session, generate=self._generates)
+            return str(key_spec), key_spec.encrypt(session, plaintext)
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         with self._token.session() as session:

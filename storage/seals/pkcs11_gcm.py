@@ -15,9 +15,10 @@ _NONCE_SIZE, _TAG_SIZE = 12, 16
 
 
 def encrypt(key: Any, plaintext: bytes, associated_data: bytes = b"") -> bytes:
-    """Return the nonce and the ciphertext. Raises StoreError and PKCS11Error.
+    """Encrypt, and return the nonce followed by the ciphertext. Raises StoreError or PKCS11Error.
 
-    Some modules choose the nonce themselves, and write it over the one that they get. AWS CloudHSM demands zeros there.
+    Some modules choose the nonce themselves and overwrite the one that is passed in. AWS CloudHSM requires it to be all
+    zeros.
     """
     try:
         return _encrypt(key, plaintext, associated_data, os.urandom(_NONCE_SIZE))
@@ -26,13 +27,14 @@ def encrypt(key: Any, plaintext: bytes, associated_data: bytes = b"") -> bytes:
 
 
 def _encrypt(key: Any, plaintext: bytes, associated_data: bytes, proposed: bytes) -> bytes:
+    """Encrypt with the ``proposed`` nonce, which the module may replace. Return the actual nonce and the ciphertext."""
     nonce, data = create_string_buffer(proposed, _NONCE_SIZE), create_string_buffer(associated_data)
-    # CK_GCM_PARAMS. That of the library would point to an immutable object
+    # Build CK_GCM_PARAMS by hand: the library's would point to an immutable buffer, and the module may write the nonce.
     parameters = struct.pack(
         "PLLPLL", addressof(nonce), _NONCE_SIZE, _NONCE_SIZE * 8, addressof(data), len(associated_data), _TAG_SIZE * 8
     )
     ciphertext = bytes(key.encrypt(plaintext, mechanism=Mechanism.AES_GCM, mechanism_param=parameters))
-    if not any(nonce.raw) or len(ciphertext) != len(plaintext) + _TAG_SIZE:  # the same nonce twice reveals plaintexts
+    if not any(nonce.raw) or len(ciphertext) != len(plaintext) + _TAG_SIZE:  # nonce reuse reveals plaintexts
         raise StoreError("the token does not return the nonce of AES_GCM: use another mechanism")
     return nonce.raw + ciphertext
 

@@ -39,10 +39,10 @@ _IV_SIZE, _MAC_SIZE = 16, 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Use:
-    """The key that encrypts, and its mechanism. ``id`` and ``hmac_id`` are in hex.
+    """Identifies an encryption key in a token, and the mechanism to use. ``id`` and ``hmac_id`` are in hex.
 
-    ``hash``: the hash function for OAEP. ``hmac_label``: the label of the key that authenticates ciphertexts of
-    ``AES_CBC_PAD``.
+    ``hash`` is the hash function for OAEP. ``hmac_label`` is the label of the key that authenticates ``AES_CBC_PAD``
+    ciphertexts.
     """
 
     label: str = ""
@@ -57,14 +57,17 @@ class Use:
 
     @classmethod
     def parse(cls, text: str) -> Self:
+        """Parse the string form that is stored with a wrapped value. Raises WrongSealKey if it has unknown fields."""
         try:
             return cls(**dict(parse_qsl(text)))
         except TypeError:
             raise WrongSealKey("a newer Caveau has wrapped it") from None
 
     def on(self, session: Session, *, generate: bool) -> Self:
-        """Return a copy with the mechanism that fits the key, if none was chosen. ``generate``: whether to create an
-        AES key if there is none."""
+        """Return a copy whose mechanism suits the key in the token, unless one was configured.
+
+        With ``generate``, an AES key is created if there is none.
+        """
         aes = self.mechanism or (CBC if self.hmac_label else GCM)
         if aes != OAEP:
             try:
@@ -79,6 +82,7 @@ class Use:
         return replace(self, mechanism=OAEP, hmac_label="", hmac_id="")
 
     def _generate(self, session: Session) -> None:
+        """Generate the AES key in the token, and the HMAC key if one is configured."""
         session.generate_key(KeyType.AES, 256, label=self.label, id=_id(self.id), store=True)
         if self.hmac_label:
             signs = MechanismFlag.SIGN | MechanismFlag.VERIFY
@@ -102,9 +106,9 @@ class Use:
 
     def decrypt(self, session: Session, ciphertext: bytes) -> bytes:
         """Decrypt what ``encrypt`` returned. Raises WrongSealKey."""
-        of = ObjectClass.PRIVATE_KEY if self.mechanism == OAEP else ObjectClass.SECRET_KEY
+        object_class = ObjectClass.PRIVATE_KEY if self.mechanism == OAEP else ObjectClass.SECRET_KEY
         try:
-            key = _find(session, of, self.label, self.id)
+            key = _find(session, object_class, self.label, self.id)
         except NoSuchKey as error:
             raise WrongSealKey(str(error)) from None
         if self.mechanism == CBC:
@@ -120,7 +124,7 @@ class Use:
             else:
                 parameter = (*HASHES[self.hash][1:], None)
             return bytes(key.decrypt(ciphertext, mechanism=Mechanism[self.mechanism], mechanism_param=parameter))
-        except PKCS11Error as error:  # modules differ in the error that they raise
+        except PKCS11Error as error:  # the error differs between modules
             raise WrongSealKey(f"the token does not decrypt it: {type(error).__name__}") from None
 
     def _hmac_key(self, session: Session) -> Any:
@@ -137,11 +141,12 @@ def mechanism(text: str) -> str:
     return name
 
 
-def _find(session: Session, of: ObjectClass, label: str, id_: str) -> Any:
+def _find(session: Session, object_class: ObjectClass, label: str, id_: str) -> Any:
+    """Return the token's key with this class, label and hex ID. Raises NoSuchKey if there is none."""
     try:
-        return session.get_key(object_class=of, label=label or None, id=_id(id_))
+        return session.get_key(object_class=object_class, label=label or None, id=_id(id_))
     except NoSuchKey:
-        raise NoSuchKey(f"the token has no {of.name.lower().replace('_', ' ')} {label or id_!r}") from None
+        raise NoSuchKey(f"the token has no {object_class.name.lower().replace('_', ' ')} {label or id_!r}") from None
 
 
 def _id(text: str) -> bytes | None:

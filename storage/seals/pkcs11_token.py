@@ -1,4 +1,4 @@
-"""Sessions with a PKCS #11 token: a hardware module, a smart card or a USB key."""
+"""Sessions with a PKCS #11 token: an HSM, a smart card or a USB key."""
 
 from __future__ import annotations
 
@@ -22,8 +22,10 @@ class Pkcs11Token:
         self, library: str, pin: str, *, slot: int | None = None, label: str = "", serial: str = "",
         writes: bool = False,
     ) -> None:  # fmt: skip
-        """``library``: the path of the module. ``writes``: whether to open every session for writing, which some
-        modules require."""
+        """Select a token of the module at the path ``library`` by its slot, label or serial number.
+
+        With ``writes``, every session is opened read-write, which some modules require.
+        """
         self._library, self._pin, self._writes = library, pin, writes
         self._slot, self._label, self._serial = slot, label, serial
         self._refused = ""
@@ -57,16 +59,18 @@ class Pkcs11Token:
             _one_at_a_time.release()
 
     def _open(self, token: Token) -> Session:
+        """Open a session and log in, falling back to a read-write session if a read-only one fails."""
         import pkcs11
 
         try:
             return token.open(self._writes, self._pin)
-        except pkcs11.FunctionFailed:  # AWS CloudHSM has only sessions for writing
+        except pkcs11.FunctionFailed:  # AWS CloudHSM supports only read-write sessions
             if self._writes:
                 raise
             return token.open(True, self._pin)
 
     def _token(self, slots: list[Slot]) -> Token:
+        """Return the first token that matches the slot, label and serial number. Raises StoreError if none does."""
         for slot in slots:
             if self._slot in (None, slot.slot_id):
                 token = slot.get_token()

@@ -1,4 +1,4 @@
-"""What the key services of clouds answer. Seals and external keys wait for it in threads."""
+"""Blocking requests to cloud key services, as seals and external keys make them from worker threads."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from ...framework.trust import certificates
 
 Answer = dict[str, Any]
 AUTHORITIES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
-"""Variables for the file with the authorities of a company's proxy or endpoints."""
+"""Environment variables that name a CA bundle, for a corporate proxy or private endpoints."""
 
 
 class Refused(StoreError):
-    """The service has answered with an error. ``answer``: its status."""
+    """The key service returned an error, with the HTTP status ``response_status``."""
 
     def __init__(self, reason: str, answer: int) -> None:
         super().__init__(reason)
@@ -28,15 +28,20 @@ class Refused(StoreError):
 
 
 class Transport(NamedTuple):
-    """How requests are sent. ``client``: gets the certificates of authorities in PEM, and trusts those of the system if
-    there are none. ``run``: waits in a thread until a coroutine has ended."""
+    """Determines how requests are sent.
+
+    ``client`` creates an HTTP client from CA certificates in PEM, and trusts the system's CAs if there are none.
+    ``run`` blocks the calling thread until a coroutine completes.
+    """
 
     client: Callable[[str], BaseHttpClient] = StdlibHttpClient
     run: Callable[[Coroutine[Any, Any, Answer]], Answer] = asyncio.run
 
     def connected(self, *variables: str) -> BaseHttpClient:
-        """Return a client that trusts the certificates in the file that one of these environment variables names.
-        Raises InvalidRequest."""
+        """Return a client that trusts the CA bundle named by the first of these environment variables that is set.
+
+        Raises InvalidRequest if the bundle cannot be loaded.
+        """
         file = next(filter(None, map(os.environ.get, variables)), "")
         try:
             return self.client(certificates(file) if file else "")
@@ -44,8 +49,10 @@ class Transport(NamedTuple):
             raise InvalidRequest(f"{' or '.join(variables)} in the environment cannot be used: {error}") from None
 
     def wait(self, request: Coroutine[Any, Any, Answer]) -> Answer:
-        """Return the answer to a request. Raises Refused for an error from the service, and StoreError if there is no
-        usable answer."""
+        """Run a request and return its response.
+
+        Raises KeyServiceError if the service returns an error, and StoreError if there is no usable response.
+        """
         try:
             return self.run(request)
         except InvalidRequest as error:
@@ -54,17 +61,17 @@ class Transport(NamedTuple):
             raise StoreError(str(error)) from None
 
 
-def text(answer: Mapping[str, Any], name: str) -> str:
-    """Return a required field. Raises StoreError if it is missing."""
-    value = answer.get(name)
+def text(response: Mapping[str, Any], name: str) -> str:
+    """Return a required string field of a response. Raises StoreError if it is missing."""
+    value = response.get(name)
     if not isinstance(value, str) or not value:
         raise StoreError(f"the answer of the key service has no {name}")
     return value
 
 
-def data(answer: Mapping[str, Any], name: str) -> bytes:
-    """Decode a required field in base64, with either alphabet (RFC 4648 sections 4 and 5). Raises StoreError."""
-    value = text(answer, name).rstrip("=").replace("-", "+").replace("_", "/")
+def data(response: Mapping[str, Any], name: str) -> bytes:
+    """Decode a required base64 field, in either alphabet (RFC 4648 sections 4 and 5). Raises StoreError if invalid."""
+    value = text(response, name).rstrip("=").replace("-", "+").replace("_", "/")
     try:
         return base64text.strict(value + "=" * (-len(value) % 4))
     except ValueError:

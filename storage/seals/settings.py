@@ -22,12 +22,12 @@ class Settings:
         ``environment_first``: whether the variables override the setting. For a variable ``VAULT_...``, the variable
         ``BAO_...`` is tried first.
         """
-        written = self._block.pop(name, "")
-        found = next(filter(None, map(_variable, variables)), "")
-        return (found or written) if environment_first else (written or found)
+        from_config = self._block.pop(name, "")
+        from_environment = next(filter(None, map(_variable, variables)), "")
+        return (from_environment or from_config) if environment_first else (from_config or from_environment)
 
     def required(self, name: str, *variables: str, environment_first: bool = False) -> str:
-        """Like ``text``, but raise InvalidRequest if there is no value."""
+        """Return a setting like ``text``, but raise InvalidRequest if it has no value."""
         if value := self.text(name, *variables, environment_first=environment_first):
             return value
         if variables:
@@ -35,9 +35,10 @@ class Settings:
         raise InvalidRequest(f'seal "{self._seal}" needs {name}')
 
     def finish(self) -> None:
-        """Log which settings have no effect."""
+        """Log a warning for the settings in the block that were never read."""
         warn_of_unknown(f'seal "{self._seal}"', self._block)
 
 
 def _variable(name: str) -> str:
+    """Return an environment variable, preferring its ``BAO_`` form to the ``VAULT_`` one."""
     return os.environ.get(name.replace("VAULT_", "BAO_", 1), "") or os.environ.get(name, "")

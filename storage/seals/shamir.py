@@ -1,6 +1,6 @@
-"""The default seal: its key is split into shares that people hold.
+"""The default seal, whose key is split into shares that operators hold.
 
-The shares give the seal key, and the seal key wraps the root key. Replacing the shares therefore needs only a new seal
+The shares combine to the unseal key, which wraps the root key. Replacing the shares therefore needs only a new unseal
 key and one small entry in the store. The data encrypted by the barrier does not change.
 """
 
@@ -29,7 +29,7 @@ class ShamirSeal:
     type: ClassVar[str] = "shamir"
 
     def __init__(self, key: bytes | None = None) -> None:
-        """Raises InvalidRequest if the key has the wrong size. Without a key, the seal cannot wrap."""
+        """Create the seal. Without a key, it cannot wrap or unwrap. Raises InvalidRequest if the key size is wrong."""
         if key is not None and len(key) != KEY_SIZE:
             raise InvalidRequest(f"an unseal key has {KEY_SIZE} bytes, not {len(key)}")
         self._key = None if key is None else AESGCM(key)
@@ -41,7 +41,7 @@ class ShamirSeal:
 
     @staticmethod
     def has_wrapped(data: bytes) -> bool:
-        """Whether ``data`` has the wrapped form, and not that of another program or a newer Caveau."""
+        """Return whether ``data`` has this seal's format, rather than that of other software or a newer Caveau."""
         return data[:1] == _VERSION
 
     async def wrap(self, plaintext: bytes) -> bytes:
@@ -60,6 +60,7 @@ class ShamirSeal:
         self._key = None
 
     def _opened(self) -> AESGCM:
+        """Return the cipher. Raises Sealed if the seal has no key."""
         if self._key is None:
             raise Sealed
         return self._key

@@ -32,7 +32,7 @@ class StaticSeal:
     type: ClassVar[str] = "static"
 
     def __init__(self, current: str, keys: Mapping[str, bytes]) -> None:
-        """``keys``: the current key by its name, and also the previous one while it is being replaced."""
+        """Create the seal. ``keys`` holds the ``current`` key by name, and the previous one during a rotation."""
         self._current = current
         self._keys = {name: AESGCM(key) for name, key in keys.items()}
 
@@ -40,17 +40,17 @@ class StaticSeal:
     def from_config(cls, config: Mapping[str, object]) -> Self:
         settings, keys = Settings(cls.type, config), {}
         current = settings.required("current_key_id", "VAULT_STATIC_SEAL_CURRENT_KEY_ID", environment_first=True)
-        place = settings.required("current_key", "VAULT_STATIC_SEAL_CURRENT_KEY", environment_first=True)
-        keys[current] = _read("current_key", place)
+        source = settings.required("current_key", "VAULT_STATIC_SEAL_CURRENT_KEY", environment_first=True)
+        keys[current] = _read("current_key", source)
         previous = settings.text("previous_key_id", "VAULT_STATIC_SEAL_PREVIOUS_KEY_ID", environment_first=True)
-        place = settings.text("previous_key", "VAULT_STATIC_SEAL_PREVIOUS_KEY", environment_first=True)
+        source = settings.text("previous_key", "VAULT_STATIC_SEAL_PREVIOUS_KEY", environment_first=True)
         settings.finish()
-        if bool(previous) != bool(place):
+        if bool(previous) != bool(source):
             raise InvalidRequest("previous_key and previous_key_id go together")
         if previous == current:
             raise InvalidRequest("previous_key_id and current_key_id name different keys")
         if previous:
-            keys[previous] = _read("previous_key", place)
+            keys[previous] = _read("previous_key", source)
         if max(len(name.encode()) for name in keys) > 255:
             raise InvalidRequest("the id of a key has 255 bytes at most")
         return cls(current, keys)
@@ -72,7 +72,9 @@ class StaticSeal:
             ) from None
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
-        """Like ``OpensOldData.unwrap_old``."""
+        """Decrypt a value that an OpenBao static seal encrypted with the key ``key_id``. Implements
+        ``OpensOldData``.
+        """
         try:
             return self._key(key_id).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None)
         except (InvalidTag, ValueError):
@@ -92,35 +94,39 @@ class StaticSeal:
         return wrapped[2:end].decode(errors="replace"), end
 
     def _key(self, name: str) -> AESGCM:
+        """Return the cipher for the key ``name``. Raises WrongSealKey if it is not configured."""
         if name not in self._keys:
-            known = " and ".join(map(repr, self._keys))
-            raise WrongSealKey(f"the store was sealed with the key {name!r}, and the configuration has {known}")
+            configured = " and ".join(map(repr, self._keys))
+            raise WrongSealKey(f"the store was sealed with the key {name!r}, and the configuration has {configured}")
         return self._keys[name]
 
 
-def _read(setting: str, place: str) -> bytes:
-    """Read the key from ``place``: ``file://PATH``, ``env://VARIABLE``, ``credential://NAME`` (systemd), or the key
-    itself."""
-    scheme, _, where = place.partition("://")
+def _read(setting: str, source: str) -> bytes:
+    """Read a key from ``source``: ``file://PATH``, ``env://VARIABLE``, ``credential://NAME`` (systemd), or a literal.
+
+    Raises InvalidRequest, naming ``setting``, if the key is missing or malformed.
+    """
+    scheme, _, location = source.partition("://")
     try:
         if scheme == "env":
-            raw = os.environ[where].encode()
+            raw = os.environ[location].encode()
         elif scheme == "credential":
-            raw = (Path(os.environ["CREDENTIALS_DIRECTORY"]) / Path(where).name).read_bytes()
+            raw = (Path(os.environ["CREDENTIALS_DIRECTORY"]) / Path(location).name).read_bytes()
         else:
-            raw = Path(where).read_bytes() if scheme == "file" else place.encode()
+            raw = Path(location).read_bytes() if scheme == "file" else source.encode()
     except KeyError as error:
         raise InvalidRequest(f"{setting}: {error.args[0]} is not in the environment") from None
     except OSError as error:
         raise InvalidRequest(f"{setting}: {error.filename}: {error.strerror}") from None
     key = _decode(raw)
     if key is None:
-        hint = "" if where else "; for a key in a file, write file:///PATH"
+        hint = "" if location else "; for a key in a file, write file:///PATH"
         raise InvalidRequest(f"{setting}: a key has {_KEY_SIZE} bytes, as they are, in hex or in base64{hint}")
     return key
 
 
 def _decode(raw: bytes) -> bytes | None:
+    """Decode a 32-byte key that is raw, hex or base64. Return None if it is none of these."""
     if len(raw) == _KEY_SIZE:
         return raw
     try:

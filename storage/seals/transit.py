@@ -1,4 +1,4 @@
-"""A seal whose key is in the transit engine of another server: Caveau, OpenBao or Vault."""
+"""Auto-unseal with the transit engine of another Caveau, OpenBao or Vault server."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from .vault_client import Refused, VaultClient
 
 _log = logging.getLogger(__name__)
 
-_RENEWALS = 2 / 3  # the token is renewed after this part of its lifetime
-_SHORTEST, _LONGEST_PAUSE = 5.0, 3600.0  # seconds between renewals
-_AGAIN = 30.0  # seconds before a failed renewal is repeated
+_RENEWALS = 2 / 3  # the token is renewed after this fraction of its TTL
+_SHORTEST, _LONGEST_PAUSE = 5.0, 3600.0
+_AGAIN = 30.0
 
 
 class TransitSeal:
@@ -34,8 +34,10 @@ class TransitSeal:
         self, address: str, token: str, key: str, mount: str, *, namespace: str = "", renews: bool = True,
         context: ssl.SSLContext | None = None, server_name: str = "",
     ) -> None:  # fmt: skip
-        """``renews``: whether to renew the token. ``server_name``: the name in the server's certificate, if it differs
-        from the host."""
+        """Configure the seal. With ``renews``, the token is renewed in the background.
+
+        ``server_name`` is the name in the server's certificate, if it differs from the host.
+        """
         self._address = address.rstrip("/")
         self._server = VaultClient(address, token, namespace=namespace, context=context, server_name=server_name)
         self._paths = {
@@ -77,23 +79,23 @@ class TransitSeal:
         )  # fmt: skip
 
     async def wrap(self, plaintext: bytes) -> bytes:
-        answer = await self._post(self._paths["encrypt"], {"plaintext": b64encode(plaintext).decode()})
-        wrapped = self._field(answer, "ciphertext").encode()
+        response = await self._post(self._paths["encrypt"], {"plaintext": b64encode(plaintext).decode()})
+        wrapped = self._field(response, "ciphertext").encode()
         if await self.unwrap(wrapped) != plaintext:  # the server could not unseal without permission to decrypt
             raise StoreError(f"{self._address} does not decrypt what it has encrypted")
         return wrapped
 
     async def unwrap(self, wrapped: bytes) -> bytes:
         try:
-            answer = await self._post(self._paths["decrypt"], {"ciphertext": wrapped.decode(errors="replace")})
+            response = await self._post(self._paths["decrypt"], {"ciphertext": wrapped.decode(errors="replace")})
         except Refused as error:
             if error.answer == 400:
                 raise WrongSealKey(str(error)) from None
             raise
-        return base64text.decode(self._field(answer, "plaintext"))
+        return base64text.decode(self._field(response, "plaintext"))
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
-        """Like ``OpensOldData.unwrap_old``."""
+        """Decrypt a transit ciphertext that a Vault or OpenBao server stored. Implements ``OpensOldData``."""
         return await self.unwrap(ciphertext)
 
     async def is_current(self, wrapped: bytes) -> bool:
@@ -103,41 +105,45 @@ class TransitSeal:
         if self._renewing is not None:
             self._renewing.cancel()
 
-    def _field(self, answer: Mapping[str, Any], name: str) -> str:
-        data = answer.get("data")
+    def _field(self, response: Mapping[str, Any], name: str) -> str:
+        """Return a string field of a response's data. Raises StoreError if it is missing."""
+        data = response.get("data")
         value = data.get(name) if isinstance(data, dict) else None
         if not isinstance(value, str) or not value:
             raise StoreError(f"{self._address}: the answer of transit has no {name}")
         return value
 
     async def _post(self, path: str, body: Mapping[str, Any]) -> dict[str, Any]:
-        """Send a request. Raises StoreError, and Refused if the server answers with an error."""
-        answer = await asyncio.to_thread(self._server.ask, "PUT", path, body)
+        """Send a request, and start renewing the token after the first success.
+
+        Raises VaultApiError if the server returns an error, and StoreError if there is no valid response.
+        """
+        response = await asyncio.to_thread(self._server.ask, "PUT", path, body)
         if self._renews and self._renewing is None:
             self._renewing = asyncio.create_task(self._keep_token(), name="renew the token of the seal")
-        return answer
+        return response
 
     async def _keep_token(self) -> None:
-        """Renew the token as long as possible."""
+        """Renew the token periodically for as long as it is renewable."""
         while True:
             try:
-                answer = await asyncio.to_thread(self._server.ask, "PUT", "auth/token/renew-self", {})
-                auth = answer.get("auth") or {}
+                response = await asyncio.to_thread(self._server.ask, "PUT", "auth/token/renew-self", {})
+                auth = response.get("auth") or {}
                 if not auth.get("renewable") or not auth.get("lease_duration"):
                     _log.info("the seal's token at %s does not end, or cannot be renewed", self._address)
                     return
-                pause = min(max(auth["lease_duration"] * _RENEWALS, _SHORTEST), _LONGEST_PAUSE)
+                delay = min(max(auth["lease_duration"] * _RENEWALS, _SHORTEST), _LONGEST_PAUSE)
             except Refused as error:
                 if error.answer == 400:  # this token cannot be renewed, for example a root token
                     return
                 _log.warning("the seal's token was not renewed: %s", error)
-                pause = _AGAIN
+                delay = _AGAIN
             except StoreError as error:
                 _log.warning("the seal's token was not renewed: %s", error)
-                pause = _AGAIN
-            await asyncio.sleep(pause)
+                delay = _AGAIN
+            await asyncio.sleep(delay)
 
 
 def _version(wrapped: bytes) -> bytes:
-    """Extract ``v3`` from ``vault:v3:...``"""
+    """Return the key version of a transit ciphertext, such as ``v3`` for ``vault:v3:...``."""
     return wrapped.split(b":", 2)[1] if wrapped.count(b":") > 1 else b""

@@ -1,4 +1,4 @@
-"""Requests to another server: Caveau, OpenBao or Vault."""
+"""A minimal blocking client for another Caveau, OpenBao or Vault server."""
 
 from __future__ import annotations
 
@@ -19,28 +19,31 @@ from ...framework.retries import Retries
 from ...framework.stdlib_http_client import StdlibHttpClient
 from ...framework.trust import client_context
 
-_SECONDS = 10.0  # time limit for an answer
+_SECONDS = 10.0
 _NOT_VAULT = "the answer was cut short, or is not from a Vault server"
 _REDIRECTS = 3
 
 
 class Refused(StoreError):
-    """The other server has answered with an error."""
+    """The other server returned an error, with the HTTP status ``response_status``."""
 
-    def __init__(self, where: str, status: int, reason: str) -> None:
-        super().__init__(f"{where} answered {status}: {reason}")
+    def __init__(self, url: str, status: int, reason: str) -> None:
+        super().__init__(f"{url} answered {status}: {reason}")
         self.answer = status
 
 
 class VaultClient:
-    """For threads, of which several can use one client. Each request has its own connection."""
+    """A blocking, thread-safe client. Each request uses its own connection."""
 
     def __init__(
         self, address: str, token: str, *, namespace: str = "", context: ssl.SSLContext | None = None,
         server_name: str = "",
     ) -> None:  # fmt: skip
-        """``context``: for https, if not only the certificates that the system trusts are valid. ``server_name``: the
-        name in the server's certificate, if it differs from the host. Raises InvalidRequest."""
+        """Configure the client. Raises InvalidRequest if ``address`` is not an HTTP or HTTPS URL.
+
+        ``context`` is the TLS context, if the system's trusted CAs are not sufficient. ``server_name`` is the name in
+        the server's certificate, if it differs from the host.
+        """
         parts = urlsplit(address)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise InvalidRequest("address is http://HOST:PORT or https://HOST:PORT")
@@ -49,9 +52,9 @@ class VaultClient:
         self._http = StdlibHttpClient(self._context or "", server_name=server_name, proxies=False, short_wildcards=True)
 
     def ask(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
-        """Return the answer to a request. ``path`` is below ``/v1/``.
+        """Send a request to ``/v1/PATH``, following redirects and retrying if rate-limited, and return the response.
 
-        Raises StoreError, and Refused if the server answers with an error.
+        Raises VaultApiError if the server returns an error, and StoreError if there is no valid response.
         """
         url = f"{self._address}/v1/{path}"
         headers = {"Content-Type": "application/json", "X-Vault-Request": "true", "X-Vault-Token": self._token}
@@ -62,12 +65,12 @@ class VaultClient:
             while True:
                 response = self._send(method, url, body, headers)
                 status, location = response.status, response.headers.get("Location", "")
-                pause = retries.pause(status, response.headers.get("Retry-After", ""))  # the server's rate limit
-                if pause is not None:
-                    time.sleep(pause)
+                delay = retries.pause(status, response.headers.get("Retry-After", ""))  # the server's rate limit
+                if delay is not None:
+                    time.sleep(delay)
                     continue
                 redirects += 1
-                if status != 307 or not location or redirects == _REDIRECTS:  # a standby leads to the active server
+                if status != 307 or not location or redirects == _REDIRECTS:  # a standby redirects to the active node
                     break
                 url = urljoin(url, location)
                 if self._context is not None and not url.startswith("https://"):
@@ -77,15 +80,15 @@ class VaultClient:
         except ValueError as error:  # a malformed Location header
             raise StoreError(self._describe(error)) from None
         try:
-            answer = json.loads(response.body) if response.body else {}
+            result = json.loads(response.body) if response.body else {}
         except ValueError:
-            answer = None
-        if not isinstance(answer, dict):
+            result = None
+        if not isinstance(result, dict):
             raise StoreError(f"{self._address}: {_NOT_VAULT}")
         if status >= 300:
-            reasons = answer.get("errors")
+            reasons = result.get("errors")
             raise Refused(url, status, ", ".join(map(str, reasons)) if isinstance(reasons, list) else "no reason given")
-        return answer
+        return result
 
     def _send(self, method: str, url: str, body: Mapping[str, Any] | None, headers: Mapping[str, str]) -> Response:
         """Send one request and wait for its response. Raises TransportError."""

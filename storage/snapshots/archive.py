@@ -49,7 +49,7 @@ _SMALL = 64 << 10  # maximum size in bytes of the members except the state
 
 @dataclass(frozen=True, slots=True)
 class Archive:
-    """An unpacked snapshot with correct checksums. ``state``: path of the file with the state."""
+    """An unpacked snapshot whose checksums are valid. ``state`` is the path of its SQLite file."""
 
     meta: Mapping[str, Any]
     state: Path
@@ -60,35 +60,38 @@ class Archive:
 def pieces(
     state: sqlite3.Connection, meta: Mapping[str, Any], seal: Callable[[bytes], bytes]
 ) -> Generator[bytes, None, None]:
-    """The contents of the file, in non-empty pieces of about a megabyte. ``seal``: encrypts the checksums."""
+    """Yield the snapshot file of ``state`` in non-empty chunks of about a megabyte. ``seal`` encrypts the checksums."""
     size = size_of(state)
-    about = orjson.dumps({"version": _VERSION, "id": "caveau", "term": 0, **meta, "state_size": size, "size": size})
-    # 31: gzip format. Ciphertext cannot be compressed, so more effort would be wasted, but keys can.
-    press = zlib.compressobj(1, wbits=31, strategy=zlib.Z_RLE)
+    meta_json = orjson.dumps({"version": _VERSION, "id": "caveau", "term": 0, **meta, "state_size": size, "size": size})
+    # wbits=31 selects gzip. Only keys are compressible, not ciphertext, so a higher level would be wasted.
+    compressor = zlib.compressobj(1, wbits=31, strategy=zlib.Z_RLE)
 
-    def small(name: str, content: bytes) -> bytes:
+    def tar_member(name: str, content: bytes) -> bytes:
         return _header(name, len(content)) + content + _padding(len(content))
 
-    yield press.compress(small(META, about) + _header(STATE, size)) + press.flush(zlib.Z_SYNC_FLUSH)
-    digest, left = hashlib.sha256(), size
-    for part in encoded(state):
-        left -= len(part)
-        digest.update(part)
-        if pressed := press.compress(part):
-            yield pressed
-    if left:
+    yield compressor.compress(tar_member(META, meta_json) + _header(STATE, size)) + compressor.flush(zlib.Z_SYNC_FLUSH)
+    digest, remaining = hashlib.sha256(), size
+    for chunk in encoded(state):
+        remaining -= len(chunk)
+        digest.update(chunk)
+        if compressed := compressor.compress(chunk):
+            yield compressed
+    if remaining:
         raise OSError("the state has changed while it was read")
-    sums = f"{hashlib.sha256(about).hexdigest()}  {META}\n{digest.hexdigest()}  {STATE}\n".encode()
-    end = _padding(size) + small(SUMS, sums) + small(SEALED, seal(sums)) + bytes(2 * _BLOCK)
-    yield press.compress(end) + press.flush()
+    sums = f"{hashlib.sha256(meta_json).hexdigest()}  {META}\n{digest.hexdigest()}  {STATE}\n".encode()
+    end = _padding(size) + tar_member(SUMS, sums) + tar_member(SEALED, seal(sums)) + bytes(2 * _BLOCK)
+    yield compressor.compress(end) + compressor.flush()
 
 
-def unpack(archive: Path, folder: Path, *, of_vault: bool = False) -> Archive:
-    """Unpack the state into ``folder``, as an SQLite file, and check the checksums. ``of_vault``: also accept a
-    snapshot of Vault or OpenBao. Raises InvalidRequest with the problem, and RequestTooLarge."""
+def unpack(archive: Path, directory: Path, *, of_vault: bool = False) -> Archive:
+    """Unpack the state into ``directory`` as an SQLite file, and verify the checksums.
+
+    With ``allow_vault``, a Vault or OpenBao snapshot is accepted too. Raises InvalidRequest if the file is invalid, and
+    RequestTooLarge if the disk has too little space.
+    """
     import tarfile
 
-    state = folder / DATABASE
+    state = directory / DATABASE
     try:
         with tarfile.open(archive, "r|gz") as tar:
             raw = _small(tar, META)
@@ -97,13 +100,14 @@ def unpack(archive: Path, folder: Path, *, of_vault: bool = False) -> Archive:
             sums, sealed = _small(tar, SUMS), _small(tar, SEALED)
     except (tarfile.TarError, zlib.error, EOFError, OSError, ValueError, sqlite3.Error) as error:
         raise InvalidRequest(f"it is no snapshot, or is cut off: {error}") from None
-    right = f"{hashlib.sha256(raw).hexdigest()}  {META}\n{digest}  {name}\n".encode()
-    if sorted(sums.splitlines()) != sorted(right.splitlines()):  # Vault writes them in any order
+    expected = f"{hashlib.sha256(raw).hexdigest()}  {META}\n{digest}  {name}\n".encode()
+    if sorted(sums.splitlines()) != sorted(expected.splitlines()):  # Vault writes them in any order
         raise InvalidRequest("the snapshot is damaged: its SHA-256 checksums do not match")
     return Archive(meta, state, sums, sealed)
 
 
 def _small(tar: tarfile.TarFile, name: str) -> bytes:
+    """Read the next member of the archive, which must be ``name`` and must be small. Raises ValueError otherwise."""
     member, content = _member(tar, name)
     if member.size > _SMALL:
         raise ValueError(f"{name} is too long")
@@ -111,6 +115,7 @@ def _small(tar: tarfile.TarFile, name: str) -> bytes:
 
 
 def _member(tar: tarfile.TarFile, *names: str) -> tuple[tarfile.TarInfo, IO[bytes]]:
+    """Return the next member and its content. Raises ValueError unless it is a regular file with one of ``names``."""
     member = tar.next()
     if member is None or member.name not in names or not member.isreg():
         raise ValueError(f"{names[0]} is missing at its place")
@@ -120,7 +125,7 @@ def _member(tar: tarfile.TarFile, *names: str) -> tuple[tarfile.TarInfo, IO[byte
 
 
 def _unpack_state(tar: tarfile.TarFile, meta: Mapping[str, Any], path: Path) -> tuple[str, str]:
-    """Write the state to a new file. Returns the name and the SHA-256 of its member."""
+    """Write the state to a new SQLite file, and return the name and the SHA-256 of its archive member."""
     member, content = _member(tar, STATE, DATABASE)
     if member.size != meta.get("state_size"):
         raise ValueError(f"{META} gives a different size for {member.name}")
@@ -128,23 +133,24 @@ def _unpack_state(tar: tarfile.TarFile, meta: Mapping[str, Any], path: Path) -> 
     digest = hashlib.sha256()
 
     def blocks() -> Iterator[bytes]:
-        while part := content.read(_PART):
-            digest.update(part)
-            yield part
+        while chunk := content.read(_PART):
+            digest.update(chunk)
+            yield chunk
 
     if member.name == STATE:
         os.close(create(path))
         build(path, decoded(blocks()))
     else:
         with Steady(create(path)) as file:
-            for part in blocks():
-                file.write(part)
+            for chunk in blocks():
+                file.write(chunk)
         if path.stat().st_size != member.size:
             raise ValueError(f"{member.name} is cut off")
     return member.name, digest.hexdigest()
 
 
 def _meta(raw: bytes, *, of_vault: bool) -> dict[str, Any]:
+    """Parse ``meta.json``. Raises InvalidRequest if it is a newer Caveau's, or Vault's without ``allow_vault``."""
     meta = orjson.loads(raw)
     if of_vault and isinstance(meta, dict) and "Size" in meta:
         return {**{name: meta.get(name.title()) for name in ("index", "term", "version")}, "state_size": meta["Size"]}
@@ -161,6 +167,7 @@ def _meta(raw: bytes, *, of_vault: bool) -> dict[str, Any]:
 
 
 def _header(name: str, size: int) -> bytes:
+    """Return the tar header for a member."""
     import tarfile
 
     member = tarfile.TarInfo(name)
@@ -169,4 +176,5 @@ def _header(name: str, size: int) -> bytes:
 
 
 def _padding(size: int) -> bytes:
+    """Return the zero bytes that pad a member of ``size`` bytes to a whole tar block."""
     return bytes(-size % _BLOCK)

@@ -1,4 +1,4 @@
-"""Space next to a store for temporary files, which are deleted after use."""
+"""Scratch space next to a store, for temporary files that are deleted after use."""
 
 from __future__ import annotations
 
@@ -19,48 +19,50 @@ MARGIN = 64 << 20
 
 
 class Scratch:
-    """Folders below ``root``, which only their owner can read. Remains of a crash are deleted at the first use."""
+    """Creates private temporary directories below ``root``. Leftovers from a crash are deleted on first use."""
 
     def __init__(self, root: Path) -> None:
-        """``root``: a folder that only the process with the store uses."""
+        """Use ``root``, which no process other than the store's may use."""
         self._root = root
         self._cleared = False
         self._clearing = Lock()
 
     @asynccontextmanager
     async def folder(self) -> AsyncIterator[Path]:
-        """Create a folder that exists until the end of the block. Raises StoreError."""
-        folder = self._root / token_hex(8)
-        making = asyncio.ensure_future(asyncio.to_thread(self._make, folder))
+        """Create a directory that exists for the duration of the block. Raises StoreError for an OSError."""
+        directory = self._root / token_hex(8)
+        creating = asyncio.ensure_future(asyncio.to_thread(self._make, directory))
         try:
-            await asyncio.shield(making)
-            yield folder
+            await asyncio.shield(creating)
+            yield directory
         except OSError as error:
             raise StoreError(f"{self._root}: {error.strerror}") from error
         finally:
-            await asyncio.wait([making])  # the thread continues if this is cancelled
-            await asyncio.to_thread(_clear, folder)
+            await asyncio.wait([creating])  # the thread continues if this is cancelled
+            await asyncio.to_thread(_clear, directory)
 
-    def _make(self, folder: Path) -> None:
+    def _make(self, directory: Path) -> None:
+        """Create a directory, after removing leftovers if this is the first use."""
         with self._clearing:
             if not self._cleared:
                 shutil.rmtree(self._root, ignore_errors=True)
                 self._cleared = True
-        folder.mkdir(mode=0o700, parents=True)
+        directory.mkdir(mode=0o700, parents=True)
 
 
-def _clear(folder: Path) -> None:
+def _clear(directory: Path) -> None:
+    """Delete a directory, freeing the space of its files gradually."""
     with suppress(OSError):
-        for path in folder.iterdir():
+        for path in directory.iterdir():
             remove(path)
-    shutil.rmtree(folder, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
-def check_room(folder: Path, size: int) -> None:
+def check_room(directory: Path, size: int) -> None:
     """Raise RequestTooLarge if the disk has no space for another ``size`` bytes."""
-    free = shutil.disk_usage(folder).free
+    free = shutil.disk_usage(directory).free
     if size + MARGIN > free:
-        raise RequestTooLarge(f"the snapshot does not fit on the disk of {folder}: {free >> 20} MiB are free")
+        raise RequestTooLarge(f"the snapshot does not fit on the disk of {directory}: {free >> 20} MiB are free")
 
 
 def create(path: Path) -> int:

@@ -18,7 +18,7 @@ from ..copying import Steady
 from ..schema import CREATE, ENTRIES, KV, LARGE, run, version
 from ..table import Table, explain
 
-_ROWS = 1_000  # that are written at once
+_ROWS = 1_000  # rows per transaction
 _SIZES = (
     "SELECT k, CASE typeof(v) WHEN 'integer' THEN (SELECT length(v) FROM large WHERE id = kv.v) ELSE length(v) END"
     " FROM kv ORDER BY k"
@@ -26,11 +26,13 @@ _SIZES = (
 
 
 class State:
-    """A read-only ``Physical`` store."""
+    """The SQLite state file of a snapshot, as a read-only ``Physical`` store."""
 
     def __init__(self, path: Path) -> None:
-        """Check the whole file at ``path``. Raises InvalidRequest. This takes long, so do not call it on the event
-        loop."""
+        """Open and validate the whole file at ``path``. Raises InvalidRequest if it is invalid.
+
+        This is slow, so do not call it on the event loop.
+        """
         self._path = path
         try:
             self._reader = open_reader(path)
@@ -44,7 +46,7 @@ class State:
         self._table = Table(path, self._reader)
 
     async def open(self) -> None:
-        """Nothing to do."""
+        """Do nothing: the constructor has opened the file."""
 
     async def close(self) -> None:
         self._reader.close()
@@ -61,7 +63,7 @@ class State:
         return done
 
     def sizes(self) -> Iterator[tuple[str, int]]:
-        """All keys in order, each with the size of its entry in bytes."""
+        """Yield all keys in order, each with the size of its entry in bytes."""
         try:
             with closing(open_reader(self._path)) as reader:
                 yield from reader.execute(_SIZES)
@@ -69,8 +71,9 @@ class State:
             raise explain(self._path, error) from error
 
     def entries(self) -> Iterator[tuple[str, bytes]]:
-        """All keys in order, each with its entry. Even an unchanged value has a different entry if it was written
-        again."""
+        """Yield all keys in order, each with its ciphertext. Rewriting the same value produces a different
+        ciphertext.
+        """
         try:
             with closing(open_reader(self._path)) as reader:
                 yield from reader.execute("SELECT k, v FROM entries ORDER BY k")
@@ -79,8 +82,10 @@ class State:
 
 
 def read(path: Path, *keys: str) -> list[bytes | None]:
-    """Read entries of a state that was already checked. This reads from the disk, so do not call it on the event loop.
-    Raises StoreError."""
+    """Read entries from a state file that was already validated. Raises StoreError on failure.
+
+    This blocks on disk I/O, so do not call it on the event loop.
+    """
     with closing(open_reader(path)) as reader:
         return [_get(path, reader, key) for key in keys]
 
@@ -118,13 +123,13 @@ def _get(path: Path, reader: sqlite3.Connection, key: str) -> bytes | None:
 
 
 def open_reader(path: Path) -> sqlite3.Connection:
-    """Open a state that does not change. The connection can be used by one thread after the other."""
-    # The file does not change. Without "immutable", SQLite cannot read a file in WAL mode from a read-only folder.
+    """Open an immutable state file read-only. Different threads may use the connection, one at a time."""
+    # Without "immutable", SQLite cannot read a file in WAL mode from a read-only directory.
     reader = sqlite3.connect(
         f"file:{quote(str(path.absolute()))}?mode=ro&immutable=1", uri=True, isolation_level=None,
         check_same_thread=False,
     )  # fmt: skip
-    if version(reader) == 1:  # it has neither
+    if version(reader) == 1:  # format 1 has neither this table nor this view
         reader.execute("CREATE TEMP TABLE large (id, v)")
         reader.execute("CREATE TEMP VIEW entries AS SELECT k, v FROM kv")
     for pragma in ("trusted_schema = OFF", "cell_size_check = ON", "query_only = ON"):
@@ -133,6 +138,7 @@ def open_reader(path: Path) -> sqlite3.Connection:
 
 
 def _check(reader: sqlite3.Connection) -> None:
+    """Raise InvalidRequest unless the state is an intact, initialized Caveau store."""
     schema = {KV} if version(reader) == 1 else {KV, LARGE, ENTRIES}
     if not schema <= {sql for (sql,) in reader.execute("SELECT sql FROM sqlite_schema")}:
         raise InvalidRequest("the state in the snapshot is not a Caveau store")

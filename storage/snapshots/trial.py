@@ -1,8 +1,9 @@
-"""Tests a snapshot in a separate process with the lowest priority. The test takes long and keeps a processor busy. On a
-thread of the server, it would hold the GIL while requests wait.
+"""Verifies a snapshot in a subprocess with the lowest priority.
 
-The process reads a line of JSON from its standard input, unpacks the file, and writes a line to its standard output.
-After another line of input it checks the state, and writes another line. It ends together with the server, because its
+Verification is slow and CPU-bound. In a thread of the server, it would hold the GIL while requests wait.
+
+The subprocess reads a line of JSON from its standard input, unpacks the file, and writes a line to its standard output.
+After another line of input it checks the state, and writes another line. It exits when the server does, because its
 standard input is then closed.
 """
 
@@ -35,35 +36,41 @@ _LOWEST = 19
 
 async def tried(
     file: Path,
-    folder: Path,
+    directory: Path,
     *,
     right: Callable[[Archive], object] = lambda archive: None,
     root_key: bytes = b"",
     but: Collection[str] = (),
 ) -> Archive:
-    """Unpack ``file`` into ``folder``, check all of its contents, and convert a state of an older format. With a root
-    key, also decrypt every entry except those in ``but``.
+    """Unpack ``file`` into ``directory``, verify all of its contents, and convert a state in an older format.
 
-    ``right``: called on a thread, before the state is checked. It may raise CaveauError. Raises InvalidRequest,
-    RequestTooLarge and StoreError.
+    With a ``root_key``, also decrypt every entry except those in ``skip_keys``. ``precheck`` is called in a thread
+    before the state is verified, and may raise CaveauError. Raises InvalidRequest, RequestTooLarge or StoreError if
+    verification fails.
     """
-    task = {"file": str(file), "folder": str(folder), "root_key": base64.b64encode(root_key).decode(), "but": list(but)}
+    task = {
+        "file": str(file),
+        "folder": str(directory),
+        "root_key": base64.b64encode(root_key).decode(),
+        "but": list(but),
+    }
     starting = asyncio.ensure_future(asyncio.to_thread(_start))
-    following: asyncio.Future[Archive] | None = None
+    driving: asyncio.Future[Archive] | None = None
     try:
         process = await asyncio.shield(starting)
-        following = asyncio.ensure_future(asyncio.to_thread(_follow, process, task, right))
-        return await asyncio.shield(following)
+        driving = asyncio.ensure_future(asyncio.to_thread(_follow, process, task, right))
+        return await asyncio.shield(driving)
     finally:  # also if this is cancelled
         await asyncio.wait([starting])
         if not starting.exception():
             starting.result().kill()
-            if following is not None:
-                await asyncio.gather(following, return_exceptions=True)
+            if driving is not None:
+                await asyncio.gather(driving, return_exceptions=True)
             await asyncio.to_thread(_release, starting.result())
 
 
 def _start() -> subprocess.Popen[bytes]:
+    """Start the verification subprocess."""
     path = os.pathsep.join(filter(None, sys.path))  # without the working directory
     return subprocess.Popen(  # noqa: S603 - this interpreter, on this module
         [sys.executable, "-P", "-m", __name__],
@@ -71,23 +78,29 @@ def _start() -> subprocess.Popen[bytes]:
     )  # fmt: skip
 
 
-def _follow(process: subprocess.Popen[bytes], task: Mapping[str, Any], right: Callable[[Archive], object]) -> Archive:
+def _follow(
+    process: subprocess.Popen[bytes], task: Mapping[str, Any], precheck: Callable[[Archive], object]
+) -> Archive:
+    """Take the subprocess through both steps, calling ``precheck`` in between, and return the unpacked archive."""
     with process:
-        answer = _ask(process, orjson.dumps(task))
-        sealed = base64.b64decode(answer["sealed"])
-        archive = Archive(answer["meta"], Path(answer["state"]), answer["sums"].encode(), sealed)
-        right(archive)
+        reply = _ask(process, orjson.dumps(task))
+        sealed = base64.b64decode(reply["sealed"])
+        archive = Archive(reply["meta"], Path(reply["state"]), reply["sums"].encode(), sealed)
+        precheck(archive)
         _ask(process, b"")
         return archive
 
 
 def _release(process: subprocess.Popen[bytes]) -> None:
-    """Close the pipes to a process that was killed, and wait for its end."""
+    """Close the pipes to a killed process, and wait for it to exit."""
     with process:
         pass
 
 
 def _ask(process: subprocess.Popen[bytes], line: bytes) -> dict[str, Any]:
+    """Send a line to the subprocess and return its reply. Raises the error that it reports, or StoreError if it
+    exited.
+    """
     assert process.stdin is not None
     assert process.stdout is not None
     try:
@@ -99,22 +112,24 @@ def _ask(process: subprocess.Popen[bytes], line: bytes) -> dict[str, Any]:
         raw = process.stdout.readline()
     if not raw:
         raise StoreError("the process that checks the snapshot has ended unexpectedly")
-    answer: dict[str, Any] = orjson.loads(raw)
-    if "error" in answer:
-        raise _ERRORS.get(answer["kind"], StoreError)(answer["error"])
-    return answer
+    reply: dict[str, Any] = orjson.loads(raw)
+    if "error" in reply:
+        raise _ERRORS.get(reply["kind"], StoreError)(reply["error"])
+    return reply
 
 
-# In the process
+# Code that runs in the subprocess
 
 
 def _unpack(task: Mapping[str, Any]) -> dict[str, Any]:
+    """Unpack the snapshot, and return the fields of its ``Archive`` as JSON values."""
     archive = unpack(Path(task["file"]), Path(task["folder"]))
     sealed = base64.b64encode(archive.sealed).decode()
     return {"meta": archive.meta, "state": str(archive.state), "sums": archive.sums.decode(), "sealed": sealed}
 
 
 def _look_into(state: str, task: Mapping[str, Any]) -> dict[str, Any]:
+    """Verify the unpacked state, and convert it to the current format."""
     path = Path(state)
     asyncio.run(_check(State(path), base64.b64decode(task["root_key"]), frozenset(task["but"])))
     try:
@@ -125,28 +140,31 @@ def _look_into(state: str, task: Mapping[str, Any]) -> dict[str, Any]:
     return {}
 
 
-async def _check(state: State, root_key: bytes, but: Collection[str]) -> None:
+async def _check(state: State, root_key: bytes, skip_keys: Collection[str]) -> None:
+    """Decrypt every entry except ``skip_keys`` if there is a root key, and close the state."""
     if root_key:
         barrier = Barrier(state)
         await barrier.unseal(root_key)
         for key, entry in state.entries():
-            if key not in but:
+            if key not in skip_keys:
                 barrier.decrypt(key, entry)
     await state.close()
 
 
 def _answer(work: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+    """Run a step and write its result or error to standard output. Exit if it fails."""
     try:
-        answer = work()
+        reply = work()
     except CaveauError as error:
-        answer = {"kind": type(error).__name__, "error": str(error)}
-    os.write(1, orjson.dumps(answer) + b"\n")
-    if "error" in answer:
+        reply = {"kind": type(error).__name__, "error": str(error)}
+    os.write(1, orjson.dumps(reply) + b"\n")
+    if "error" in reply:
         os._exit(1)
-    return answer
+    return reply
 
 
 def _end_with_server() -> None:
+    """Block until standard input is closed, which means that the server has exited, and then exit."""
     os.read(0, 1)
     os._exit(1)
 

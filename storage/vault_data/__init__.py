@@ -1,7 +1,7 @@
-"""Reads the data of Vault and OpenBao servers, from a snapshot, a stopped server's folder or a database.
+"""Reads the data of Vault and OpenBao servers from a snapshot, a stopped server's directory or a database.
 
-``open_copy`` copies the encrypted entries to a file of its own, in which any of them can be found, whatever the source
-was. ``OldBarrier`` decrypts them. The old data is only read.
+``open_copy`` copies the encrypted entries to a temporary file that allows random access, whatever the source was.
+``OldBarrier`` decrypts them. The old data is never modified.
 """
 
 from __future__ import annotations

@@ -24,34 +24,36 @@ _WRAPPED = "core/hsm/barrier-unseal-keys"
 
 
 class WrongKeys(Exception):
-    """The unseal keys do not open the data."""
+    """The unseal keys do not decrypt the data."""
 
 
 def unseal_key(shares: Sequence[bytes]) -> bytes:
-    """The key from which the shares were made. A single one is the key itself."""
+    """Combine key shares into the unseal key. A single share is the key itself."""
     return shares[0] if len(shares) == 1 and len(shares[0]) == _KEY_SIZE else combine(shares)
 
 
 def root_key(copy: Copy, key: bytes, prefix: str = "") -> bytes:
-    """Unwrap the root key with the key of the Shamir seal. ``prefix``: that of a namespace with a seal of its own.
-    Raises WrongKeys."""
+    """Unwrap the root key with the Shamir unseal key. Raises WrongKeys if that is the wrong key.
+
+    ``prefix`` is the storage prefix of a namespace that has its own seal.
+    """
     wrapped = copy.get(prefix + _WRAPPED)
     if wrapped is None:  # Vault before 1.3
         return key
     blob = BlobInfo.decode(wrapped)
-    sealed = blob.iv + blob.ciphertext
+    ciphertext = blob.iv + blob.ciphertext
     try:
-        (found,) = json.loads(AESGCM(key).decrypt(sealed[:_NONCE], sealed[_NONCE:], None))
+        (encoded_key,) = json.loads(AESGCM(key).decrypt(ciphertext[:_NONCE], ciphertext[_NONCE:], None))
     except (InvalidTag, ValueError):
         raise WrongKeys("the unseal keys are not those of this data, or there are too few of them") from None
-    return b64decode(found)
+    return b64decode(encoded_key)
 
 
 class OldBarrier:
-    """The decrypted entries. Those with a ``prefix`` of its own are of a namespace that has its own seal."""
+    """Decrypts the entries of an old server or, with a ``prefix``, those of a namespace that has its own seal."""
 
     def __init__(self, copy: Copy, root: bytes, prefix: str = "") -> None:
-        """Raises WrongKeys."""
+        """Decrypt the keyring with the root key ``root``. Raises WrongKeys if it is missing or the key is wrong."""
         self._copy = copy
         self._prefix = prefix
         path = f"{prefix}core/keyring"
@@ -64,12 +66,12 @@ class OldBarrier:
             raise WrongKeys(
                 "the unseal keys do not open the keyring: they may be older or newer than this data"
             ) from None
-        self.keys = {each["Term"]: b64decode(each["Value"]) for each in keyring["Keys"]}
+        self.keys = {term_key["Term"]: b64decode(term_key["Value"]) for term_key in keyring["Keys"]}
         self.rotation: Mapping[str, Any] = keyring.get("RotationConfig") or {}
         self._ciphers = {term: AESGCM(key) for term, key in self.keys.items()}
 
     def get(self, key: str) -> bytes | None:
-        """The value of an entry. None if there is none, or if it is not encrypted with these keys."""
+        """Return the decrypted value of an entry, or None if it does not exist or is not encrypted with these keys."""
         raw = self._copy.get(key)
         if raw is None:
             return None
@@ -82,7 +84,10 @@ class OldBarrier:
             return None
 
     def packed(self, key: str) -> bytes | None:
-        """The value of an entry that may be compressed: tables, identity and locked users, but no user's data."""
+        """Return the decrypted value of an entry, decompressed if necessary.
+
+        Mount tables, identity data and locked users may be compressed. Do not use this for user data, which never is.
+        """
         value = self.get(key)
         if value is None or len(value) < 3:
             return value
@@ -91,23 +96,23 @@ class OldBarrier:
         return decompressed(value[1:]) if value[:2] == b"S\xff" else value
 
     def json(self, key: str) -> Any:
-        """The value of an entry that is JSON, with integers of any size; None if there is none."""
+        """Return an entry decoded as JSON, with integers of any size, or None if it does not exist."""
         value = self.packed(key)
         return None if value is None else json.loads(value)
 
     def names(self, folder: str = "") -> list[str]:
-        """The children of a folder, which ends in a slash: keys by their names, and folders with a slash at the end."""
+        """List the children of ``folder``, which ends in a slash. Subfolders have a trailing slash."""
         return self._copy.names(folder)
 
 
 def _opened(cipher: AESGCM, key: str, raw: bytes) -> bytes:
-    """Raises InvalidTag."""
+    """Decrypt an entry in Vault's barrier format. Raises InvalidTag if authentication fails."""
     _, version = _HEAD.unpack_from(raw)
-    nonce, sealed = raw[_HEAD.size : _HEAD.size + _NONCE], raw[_HEAD.size + _NONCE :]
+    nonce, ciphertext = raw[_HEAD.size : _HEAD.size + _NONCE], raw[_HEAD.size + _NONCE :]
     if version == 1:
-        return cipher.decrypt(nonce, sealed, None)
+        return cipher.decrypt(nonce, ciphertext, None)
     path = key.encode(errors="surrogateescape")
     try:
-        return cipher.decrypt(nonce, sealed, path)
-    except InvalidTag:  # a folder of files does not keep the slash at the end of a key
-        return cipher.decrypt(nonce, sealed, path + b"/")
+        return cipher.decrypt(nonce, ciphertext, path)
+    except InvalidTag:  # file storage drops a key's trailing slash
+        return cipher.decrypt(nonce, ciphertext, path + b"/")

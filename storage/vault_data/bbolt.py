@@ -1,4 +1,4 @@
-"""Reads files of bbolt, the database in which raft storage keeps its data and its log."""
+"""Reads bbolt database files, in which Vault's Raft storage keeps its data and its log."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _DEEPEST = 64
 
 
 class Bolt:
-    """A file that nobody writes to. Its buckets are read in the order of their keys."""
+    """A read-only bbolt file, which holds a shared lock while it is open."""
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError and ValueError, and Unreadable if a server is using the file."""
-        self._file = path.open("rb")  # with the lock, until ``close``
+        """Open the file. Raises Unreadable if a server is using it, ValueError if it is corrupt, and OSError."""
+        self._file = path.open("rb")  # holds the lock until ``close``
         try:
             fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             self._map = mmap.mmap(self._file.fileno(), 0, access=mmap.ACCESS_READ)
@@ -36,7 +36,7 @@ class Bolt:
             raise
         self._view = memoryview(self._map)
         size = struct.unpack_from("<I", self._view, _HEADER.size + 8)[0] if len(self._view) > 4096 else 0
-        metas = [meta for at in (0, size) if size and (meta := self._meta(at)) is not None]
+        metas = [meta for offset in (0, size) if size and (meta := self._meta(offset)) is not None]
         if not metas:
             self.close()
             raise ValueError(f"{path} is not a bbolt database, or is damaged")
@@ -49,34 +49,39 @@ class Bolt:
         self._file.close()
 
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The keys and values of a bucket; nothing if there is no such bucket. Raises ValueError if it is damaged."""
-        found = self._buckets.get(bucket)
-        if found is None:
+        """Yield the keys and values of a bucket in key order, if it exists. Raises ValueError if it is corrupt."""
+        bucket_value = self._buckets.get(bucket)
+        if bucket_value is None:
             return
-        root, _ = _BUCKET.unpack_from(found)
-        inline = memoryview(found)[_BUCKET.size :] if root == 0 else None
+        root, _ = _BUCKET.unpack_from(bucket_value)
+        inline = memoryview(bucket_value)[_BUCKET.size :] if root == 0 else None
         for _, key, value in self._walk(root, inline):
             yield key, value
 
-    def _meta(self, at: int) -> tuple[int, int, int] | None:
-        """The id of the last transaction, the root page and the page size, if this page is whole."""
-        at += _HEADER.size
-        if at + _META.size > len(self._view):
+    def _meta(self, offset: int) -> tuple[int, int, int] | None:
+        """Return the transaction ID, root page and page size in the meta page at ``offset``, or None if it is
+        invalid.
+        """
+        offset += _HEADER.size
+        if offset + _META.size > len(self._view):
             return None
-        magic, _, size, _, root, _, _, _, transaction, checksum = _META.unpack_from(self._view, at)
-        found = 0xCBF29CE484222325  # FNV-1a
-        for byte in self._view[at : at + 56]:
-            found = (found ^ byte) * 0x100000001B3 % 2**64
-        return (transaction, root, size) if magic == _MAGIC and found == checksum else None
+        magic, _, size, _, root, _, _, _, transaction, checksum = _META.unpack_from(self._view, offset)
+        computed = 0xCBF29CE484222325  # FNV-1a
+        for byte in self._view[offset : offset + 56]:
+            computed = (computed ^ byte) * 0x100000001B3 % 2**64
+        return (transaction, root, size) if magic == _MAGIC and computed == checksum else None
 
     def _walk(self, page: int, inline: memoryview | None = None, depth: int = 0) -> Iterator[tuple[int, bytes, bytes]]:
-        at = 0 if inline is not None else page * self._page_size
+        """Yield the flags, key and value of each leaf element below a page, or in an ``inline`` bucket, in key
+        order.
+        """
+        offset = 0 if inline is not None else page * self._page_size
         data = self._view if inline is None else inline
-        if depth > _DEEPEST or at + _HEADER.size > len(data):
+        if depth > _DEEPEST or offset + _HEADER.size > len(data):
             raise ValueError("the database is damaged")
-        _, flags, count, _ = _HEADER.unpack_from(data, at)
-        for number in range(count):
-            element = at + _HEADER.size + 16 * number
+        _, flags, count, _ = _HEADER.unpack_from(data, offset)
+        for index in range(count):
+            element = offset + _HEADER.size + 16 * index
             if flags & 1:
                 yield from self._walk(_BRANCH.unpack_from(data, element)[2], None, depth + 1)
                 continue

@@ -1,4 +1,4 @@
-"""Values that the seal of an old server has encrypted: its root key and its recovery key."""
+"""Decrypts values that an old server's auto-unseal seal encrypted: its root key and its recovery key."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from ...framework.errors import StoreError
 from ..seals import WrongSealKey
 from .proto import BlobInfo, MultiWrapValue
 
-_SEVERAL = b"multiwrapvalue:1"  # then 4 bytes of length
+_SEVERAL = b"multiwrapvalue:1"  # followed by a 4-byte length
 _NONCE = 12
 
 
 @runtime_checkable
 class OpensOldData(Protocol):
-    """A seal whose key Vault and OpenBao can use too."""
+    """A seal that can also decrypt what Vault or OpenBao encrypted with the same key."""
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
         """Decrypt what an old server has encrypted with this seal. ``key_id`` is its name for the key or its version.
@@ -27,9 +27,9 @@ class OpensOldData(Protocol):
 
 
 async def unsealed(value: bytes, seals: Sequence[OpensOldData]) -> bytes:
-    """Decrypt a value with the first seal that can. Raises StoreError."""
-    several = value.startswith(_SEVERAL)
-    blobs = MultiWrapValue.decode(value[len(_SEVERAL) + 4 :]).slots if several else [BlobInfo.decode(value)]
+    """Decrypt a value with the first seal that can. Raises StoreError if none can."""
+    is_multiwrap = value.startswith(_SEVERAL)
+    blobs = MultiWrapValue.decode(value[len(_SEVERAL) + 4 :]).slots if is_multiwrap else [BlobInfo.decode(value)]
     failures = list[StoreError]()
     for seal in seals:
         for blob in blobs:
@@ -37,15 +37,16 @@ async def unsealed(value: bytes, seals: Sequence[OpensOldData]) -> bytes:
                 return await _opened(seal, blob)
             except StoreError as error:
                 failures.append(error)
-    raise next((each for each in failures if not isinstance(each, WrongSealKey)), failures[0])
+    raise next((failure for failure in failures if not isinstance(failure, WrongSealKey)), failures[0])
 
 
 async def _opened(seal: OpensOldData, blob: BlobInfo) -> bytes:
-    sealed, key = blob.iv + blob.ciphertext, blob.key_info
+    """Decrypt one blob with a seal, either directly or through its wrapped data key (envelope encryption)."""
+    ciphertext, key = blob.iv + blob.ciphertext, blob.key_info
     if key.wrapped_key is None:
-        return await seal.unwrap_old(key.key_id, sealed)
+        return await seal.unwrap_old(key.key_id, ciphertext)
     data_key = await seal.unwrap_old(key.key_id, key.wrapped_key)
     try:
-        return AESGCM(data_key).decrypt(sealed[:_NONCE], sealed[_NONCE:], None)
+        return AESGCM(data_key).decrypt(ciphertext[:_NONCE], ciphertext[_NONCE:], None)
     except (InvalidTag, ValueError):
         raise WrongSealKey from None

@@ -1,4 +1,4 @@
-"""A temporary copy of a server's entries, still encrypted, in which any of them can be found."""
+"""A temporary SQLite copy of an old server's entries, still encrypted, that allows random access."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _GROUP = 2000
 
 
 class Copy:
-    """Keys and values as the old server's store has them. Keys are texts with slashes."""
+    """The keys and encrypted values of the old server's store. Keys are slash-separated paths."""
 
     def __init__(self, file: Path) -> None:
         self._database = sqlite3.connect(file, isolation_level=None)
@@ -26,29 +26,32 @@ class Copy:
     def close(self) -> None:
         self._database.close()
 
-    def fill(self, entries: Iterable[tuple[str, bytes]], told: Callable[[int], None] = lambda _: None) -> int:
-        """Add entries, and return how many there were. ``told`` is called with their number now and then.
-        Raises Unreadable."""
-        group: list[tuple[bytes, bytes]] = []
+    def fill(self, entries: Iterable[tuple[str, bytes]], progress: Callable[[int], None] = lambda _: None) -> int:
+        """Add entries and return their number. Raises Unreadable if the copy cannot be written.
+
+        ``progress`` is called periodically with the number added so far.
+        """
+        batch: list[tuple[bytes, bytes]] = []
         added = 0
         for key, value in entries:
-            group.append((_encoded(key), value))
-            if len(group) >= _GROUP:
-                added += self._add(group)
-                told(added)
-        return added + self._add(group)
+            batch.append((_encoded(key), value))
+            if len(batch) >= _GROUP:
+                added += self._add(batch)
+                progress(added)
+        return added + self._add(batch)
 
-    def _add(self, group: list[tuple[bytes, bytes]]) -> int:
+    def _add(self, batch: list[tuple[bytes, bytes]]) -> int:
+        """Insert a batch in one transaction, empty the list, and return the number of entries."""
         try:
             self._database.execute("BEGIN")
-            self._database.executemany("INSERT OR REPLACE INTO entries VALUES (?, ?)", group)
+            self._database.executemany("INSERT OR REPLACE INTO entries VALUES (?, ?)", batch)
             self._database.execute("COMMIT")
         except sqlite3.OperationalError as error:
             raise Unreadable(
                 f"the temporary copy cannot be written: {error}. Name a directory with enough room in TMPDIR"
             ) from None
-        added = len(group)
-        group.clear()
+        added = len(batch)
+        batch.clear()
         return added
 
     def put(self, key: str, value: bytes) -> None:
@@ -58,34 +61,34 @@ class Copy:
         self._database.execute("DELETE FROM entries WHERE key = ?", (_encoded(key),))
 
     def get(self, key: str) -> bytes | None:
-        found = self._database.execute("SELECT value FROM entries WHERE key = ?", (_encoded(key),)).fetchone()
-        return None if found is None else bytes(found[0])
+        row = self._database.execute("SELECT value FROM entries WHERE key = ?", (_encoded(key),)).fetchone()
+        return None if row is None else bytes(row[0])
 
     def keys(self, prefix: str = "") -> Iterator[str]:
-        """All keys that start with ``prefix``, in their order."""
+        """Yield all keys that start with ``prefix``, in order."""
         low, after = _encoded(prefix), b""
         high = low + b"\xff"  # no key has this byte: they are UTF-8
         while True:
             query = "SELECT key FROM entries WHERE key >= ? AND key > ? AND key < ? ORDER BY key LIMIT ?"
-            found = self._database.execute(query, (low, after, high, _GROUP)).fetchall()
-            for (key,) in found:
+            rows = self._database.execute(query, (low, after, high, _GROUP)).fetchall()
+            for (key,) in rows:
                 yield key.decode(errors="surrogateescape")
-            if len(found) < _GROUP:
+            if len(rows) < _GROUP:
                 return
-            after = found[-1][0]
+            after = rows[-1][0]
 
     def names(self, prefix: str = "") -> list[str]:
-        """The children of a folder: keys by their names, and each folder once, with a slash at the end."""
-        found: list[str] = []
+        """List the children of a folder. Each subfolder appears once, with a trailing slash."""
+        children: list[str] = []
         low = _encoded(prefix)
         high = low + b"\xff"
         while True:
             query = "SELECT key FROM entries WHERE key >= ? AND key < ? ORDER BY key LIMIT 1"
             row = self._database.execute(query, (low, high)).fetchone()
             if row is None:
-                return found
+                return children
             name, slash, _ = row[0][len(_encoded(prefix)) :].partition(b"/")
-            found.append((name + slash).decode(errors="surrogateescape"))
+            children.append((name + slash).decode(errors="surrogateescape"))
             # The next key after this one, or after all that is in the folder: "0" follows "/".
             low = _encoded(prefix) + (name + b"0" if slash else name + b"\0")
 
@@ -96,13 +99,18 @@ def _encoded(key: str) -> bytes:
 
 @contextmanager
 def open_copy(
-    entries: Iterable[tuple[str, bytes]], folder: Path | None = None, told: Callable[[int], None] = lambda _: None
+    entries: Iterable[tuple[str, bytes]],
+    directory: Path | None = None,
+    progress: Callable[[int], None] = lambda _: None,
 ) -> Iterator[Copy]:
-    """Copy entries to a temporary file in ``folder`` (default: the system's). It needs as much room as they have."""
-    with TemporaryDirectory(dir=folder, prefix="caveau-") as temporary:
+    """Copy entries to a temporary file in ``directory`` (default: the system's), which is deleted after the block.
+
+    The file needs as much space as the entries.
+    """
+    with TemporaryDirectory(dir=directory, prefix="caveau-") as temporary:
         copy = Copy(Path(temporary) / "entries")
         try:
-            copy.fill(entries, told)
+            copy.fill(entries, progress)
             yield copy
         finally:
             copy.close()

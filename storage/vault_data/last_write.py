@@ -1,4 +1,4 @@
-"""How recent old data is: a copy that is older than its operator thinks would bring back an old state."""
+"""Determines how recent old data is, because migrating a stale copy would bring back an outdated state."""
 
 from __future__ import annotations
 
@@ -12,12 +12,14 @@ import msgpack
 from .bbolt import Bolt
 from .proto import ConfigurationValue
 
-_YEAR_1 = 62_135_596_800  # seconds from there to the epoch
+_YEAR_1 = 62_135_596_800  # seconds from the year 1 to the Unix epoch
 
 
 def last_write(path: Path) -> float:
-    """The time of a snapshot, or of the last change in the folder of a server that is stopped. Seconds since the epoch;
-    0 if it is unknown."""
+    """Return the time of a snapshot, or of the last change in a stopped server's directory.
+
+    The time is in seconds since the epoch, or 0 if it is unknown.
+    """
     try:
         if not path.is_dir():
             with tarfile.open(path, "r|gz") as archive:
@@ -27,28 +29,28 @@ def last_write(path: Path) -> float:
             return _of_log(path / "raft" / "raft.db") or (path / "vault.db").stat().st_mtime
         return newest(path)
     except (OSError, ValueError, tarfile.TarError, msgpack.UnpackException):
-        return 0.0  # whoever reads the data says what is wrong with it
+        return 0.0  # the error is reported when the data is read
 
 
 def nodes(path: Path) -> int:
-    """How many nodes the cluster has whose raft folder this is; 0 if it is no such folder."""
+    """Return the number of nodes in the cluster that a Raft directory belongs to, or 0 if it is not one."""
     if not (path / "vault.db").exists():
         return 0
     database = Bolt(path / "vault.db")
     try:
-        found = next((raw for key, raw in database.items(b"config") if key == b"latest_config"), b"")
+        raw_config = next((raw for key, raw in database.items(b"config") if key == b"latest_config"), b"")
     finally:
         database.close()
-    return len(ConfigurationValue.decode(found).servers)
+    return len(ConfigurationValue.decode(raw_config).servers)
 
 
-def newest(folder: Path) -> float:
-    """The time of the last change of a file in a folder, or of the folders themselves."""
-    return max((os.stat(place).st_mtime for place, *_ in os.walk(folder)), default=0.0)
+def newest(directory: Path) -> float:
+    """Return the latest modification time of a directory and its subdirectories."""
+    return max((os.stat(subdir).st_mtime for subdir, *_ in os.walk(directory)), default=0.0)
 
 
 def _of_log(path: Path) -> float:
-    """The time at which the leader has written the last entry of the raft log; 0 if old versions did not note it."""
+    """Return when the leader appended the last Raft log entry, or 0 for old versions that did not record it."""
     log = Bolt(path)
     try:
         last = deque(log.items(b"logs"), maxlen=1)
@@ -58,7 +60,7 @@ def _of_log(path: Path) -> float:
 
 
 def _time(raw: object) -> float:
-    """A time as versions of the log have stored it: MessagePack's timestamp, or the form of Go's package time."""
+    """Decode a Raft log timestamp, which is a MessagePack timestamp or Go's binary ``time.Time``, or return 0."""
     if not isinstance(raw, bytes):
         return 0.0
     if len(raw) == 8:  # 30 bits of nanoseconds, and 34 of seconds

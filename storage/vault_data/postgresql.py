@@ -24,20 +24,22 @@ _SESSIONS = """
 """
 
 
-def fill(copy: Copy, url: str, table: str, told: Callable[[int], None]) -> None:
-    """Copy all entries. ``table`` is by default the one that there is. Raises Unreadable."""
+def fill(copy: Copy, url: str, table: str, progress: Callable[[int], None]) -> None:
+    """Copy all entries of ``table``, or of the default table that exists if it is empty. Raises Unreadable on
+    failure.
+    """
     try:
-        asyncio.run(_fill(copy, Url(url), table, told))
+        asyncio.run(_fill(copy, Url(url), table, progress))
     except InvalidRequest as error:
         raise Unreadable(f"the old database: {error}") from None
     except FAILURES as error:
         raise Unreadable(f"the old database cannot be read: {error}") from None
 
 
-async def _fill(copy: Copy, url: Url, table: str, told: Callable[[int], None]) -> None:
+async def _fill(copy: Copy, url: Url, table: str, progress: Callable[[int], None]) -> None:
     connection = await url.connect()
     try:
-        # One transaction, so that the copy is of one moment.
+        # One transaction, so that the copy is a consistent snapshot.
         async with connection.transaction(isolation="repeatable_read", readonly=True):
             for name in (table,) if table else _TABLES:
                 if await _exists(connection, name):
@@ -47,25 +49,28 @@ async def _fill(copy: Copy, url: Url, table: str, told: Callable[[int], None]) -
             await _refuse_servers(connection, name)
             # The path begins and ends with a slash, and is /core/ for the key core/keyring.
             rows = connection.cursor(f"SELECT path || key, value FROM {quoted(name)}", prefetch=_GROUP)  # noqa: S608
-            group, copied = list[tuple[str, bytes]](), 0
+            batch, copied = list[tuple[str, bytes]](), 0
             async for key, value in rows:
-                group.append((key.removeprefix("/"), value))
-                if len(group) == _GROUP:
-                    copied += copy.fill(group)
-                    group.clear()
-                    told(copied)
-            copy.fill(group)
+                batch.append((key.removeprefix("/"), value))
+                if len(batch) == _GROUP:
+                    copied += copy.fill(batch)
+                    batch.clear()
+                    progress(copied)
+            copy.fill(batch)
     finally:
         await connection.close()
 
 
 async def _refuse_servers(connection: asyncpg.Connection, table: str) -> None:
-    """Raise Unreadable if a server still uses the table. It keeps connections open, each with its last statement, and
-    the active one of several holds a lock that it renews every few seconds."""
+    """Raise Unreadable if a server is still using the table.
+
+    A server keeps connections open, and each shows its last statement. With HA, the active node also holds a lock that
+    it renews every few seconds.
+    """
     if sessions := await connection.fetch(_SESSIONS, table, "_ha_locks"):
-        found = ", ".join(str(each["pid"]) for each in sessions)
+        pids = ", ".join(str(session["pid"]) for session in sessions)
         raise Unreadable(
-            f"a server still uses the old database: stop the old server first (sessions {found} in pg_stat_activity; a "
+            f"a server still uses the old database: stop the old server first (sessions {pids} in pg_stat_activity; a "
             "connection pool can keep them for some minutes, unless you end them with pg_terminate_backend)"
         )
     for locks in _LOCKS:

@@ -1,4 +1,4 @@
-"""Applies what the log of a raft folder has in addition to ``vault.db``, for example after a crash."""
+"""Replays the entries of a Raft log that are not yet in ``vault.db``, for example after a crash."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _COMMAND = 0  # the type of log entries that change data
 _DELETE, _PUT, _CHECK_VALUE, _CHECK_LIST, _BEGIN = 1, 2, 16, 32, 64  # types of operations
 
 
-def replay(copy: Copy, folder: Path) -> int:
+def replay(copy: Copy, directory: Path) -> int:
     """Apply the newer log entries to a copy of ``vault.db``, and return how many there were. Raises Unreadable."""
     try:
-        applied = _applied(folder / "vault.db")
-        _refuse_others(folder / "raft", applied)
-        log = Bolt(folder / "raft" / "raft.db")
+        applied = _applied(directory / "vault.db")
+        _refuse_others(directory / "raft", applied)
+        log = Bolt(directory / "raft" / "raft.db")
         try:
             return _Replay(copy, applied).run(log.items(b"logs"))
         finally:
@@ -33,13 +33,13 @@ def replay(copy: Copy, folder: Path) -> int:
             f"{error.filename} is missing: it can have changes that vault.db lacks. Copy the whole folder"
         ) from None
     except OSError as error:
-        raise Unreadable(f"{error.filename or folder} cannot be read: {error.strerror or error}") from None
+        raise Unreadable(f"{error.filename or directory} cannot be read: {error.strerror or error}") from None
     except (ValueError, KeyError, msgpack.UnpackException) as error:
-        raise Unreadable(f"{folder / 'raft' / 'raft.db'} is damaged: {error}") from None
+        raise Unreadable(f"{directory / 'raft' / 'raft.db'} is damaged: {error}") from None
 
 
 def _applied(path: Path) -> int:
-    """The index of the last log entry in ``vault.db``."""
+    """Return the index of the last log entry that was applied to ``vault.db``."""
     database = Bolt(path)
     try:
         indexes = next((raw for key, raw in database.items(b"config") if key == b"latest_indexes"), b"")
@@ -48,11 +48,11 @@ def _applied(path: Path) -> int:
         database.close()
 
 
-def _refuse_others(folder: Path, applied: int) -> None:
-    """Raise Unreadable if newer data is in files of another kind."""
-    if (folder / "wal-meta.db").exists():
+def _refuse_others(directory: Path, applied: int) -> None:
+    """Raise Unreadable if newer data is in a raft_wal log, or in a received snapshot that was not installed."""
+    if (directory / "wal-meta.db").exists():
         raise Unreadable("the log of this server was written with raft_wal, which cannot be read: take a snapshot")
-    for received in (folder / "snapshots").glob("*-*-*"):
+    for received in (directory / "snapshots").glob("*-*-*"):
         if int(received.name.split("-")[1]) > applied:
             raise Unreadable(
                 f"{received} was received from another node and is not in use yet: take the folder of that node, or "
@@ -61,13 +61,16 @@ def _refuse_others(folder: Path, applied: int) -> None:
 
 
 class _Replay:
+    """Applies the log entries after index ``applied`` to a copy, skipping transactions that conflicted."""
+
     def __init__(self, copy: Copy, applied: int) -> None:
         self._copy = copy
         self._applied = applied
-        self._parts: dict[int, dict[int, bytes]] = {}  # of long commands, which are split over several entries
-        self._written: dict[str, int] = {}  # by key: the last entry that wrote or deleted it
+        self._parts: dict[int, dict[int, bytes]] = {}  # chunks of large commands, by operation and sequence number
+        self._written: dict[str, int] = {}  # the index of the last entry that changed each key
 
     def run(self, entries: Iterable[tuple[bytes, bytes]]) -> int:
+        """Process the log entries in order, and return the number of commands that were newer than ``vault.db``."""
         replayed = 0
         for key, raw in entries:
             index = int.from_bytes(key, "big")
@@ -83,10 +86,10 @@ class _Replay:
             for operation in operations:
                 if operation.op_type in (_PUT, _DELETE):
                     self._written[operation.key] = index
-        return replayed  # a command whose last part is missing was never confirmed to anyone
+        return replayed  # a command whose last chunk is missing was never acknowledged
 
     def _command(self, entry: dict[bytes, object]) -> bytes | None:
-        """The whole command that ends with this entry. None if there is none."""
+        """Return the command that this entry completes, or None if it is not a command or more chunks follow."""
         data, extensions = entry[b"Data"], entry[b"Extensions"]
         if entry[b"Type"] != _COMMAND or not isinstance(data, bytes):
             return None
@@ -107,28 +110,32 @@ class _Replay:
                 self._copy.delete(operation.key)
 
     def _is_valid(self, operations: Sequence[LogOperation], index: int) -> bool:
-        """Whether nothing that a transaction has read was changed since it began. Otherwise it has failed."""
+        """Return whether a transaction committed, which it did if nothing it read had changed since it began."""
         if operations and operations[0].op_type == _BEGIN:
             index = int(json.loads(operations[0].value)["i"])
-        return all(self._is_unchanged(each, index) for each in operations)
+        return all(self._is_unchanged(operation, index) for operation in operations)
 
     def _is_unchanged(self, check: LogOperation, since: int) -> bool:
+        """Return whether an operation's read or list verification passes. Other kinds of operations always pass."""
         kind, key = check.op_type, check.key
         if kind == _CHECK_VALUE:
             if self._written.get(key, 0) <= since:
                 return True
-            found = self._copy.get(key) or b""
+            current = self._copy.get(key) or b""
         elif kind == _CHECK_LIST:
             query = json.loads(key)
             prefix = query["p"]
-            if not any(index > since and each.startswith(prefix) for each, index in self._written.items()):
+            if not any(
+                index > since and written_key.startswith(prefix) for written_key, index in self._written.items()
+            ):
                 return True
-            found = "\n".join(self._names(prefix, query["a"], query["l"])).encode(errors="surrogateescape")
+            current = "\n".join(self._names(prefix, query["a"], query["l"])).encode(errors="surrogateescape")
         else:
             return True
-        digest = hashlib.sha384(b"{" + key.encode(errors="surrogateescape") + b"}" + found).digest()
+        digest = hashlib.sha384(b"{" + key.encode(errors="surrogateescape") + b"}" + current).digest()
         return check.value == b"\1" + digest
 
     def _names(self, prefix: str, after: str, limit: int) -> Iterator[str]:
+        """Yield the names that the old server's list operation would have returned."""
         names = [name for name in self._copy.names(prefix) if not after or name > after]
         yield from names[:limit] if limit > 0 else names

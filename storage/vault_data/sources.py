@@ -1,4 +1,4 @@
-"""The entries of an old server, from a snapshot or from the folder of a server that is stopped."""
+"""Reads the entries of an old server from a snapshot, or from the directory of a stopped server."""
 
 from __future__ import annotations
 
@@ -21,8 +21,10 @@ _BLOCK = 1 << 20
 
 
 def entries(path: Path) -> Iterator[tuple[str, bytes]]:
-    """The keys and encrypted values of a snapshot file, a folder of ``storage "file"``, or a raft folder without its
-    log (see ``raft_log``). Raises Unreadable."""
+    """Yield the keys and encrypted values in a snapshot file, a ``storage "file"`` directory or a Raft directory.
+
+    The Raft log is not included (see ``raft_log``). Raises Unreadable if the data cannot be read.
+    """
     try:
         if not path.is_dir():
             yield from _of_snapshot(path)
@@ -41,7 +43,7 @@ def entries(path: Path) -> Iterator[tuple[str, bytes]]:
 
 
 def _of_snapshot(path: Path) -> Iterator[tuple[str, bytes]]:
-    """A file of ``operator raft snapshot save``: an archive with the entries and their checksum."""
+    """Yield the entries of an ``operator raft snapshot save`` file, and then verify its checksum."""
     hashed, sums = "", b""
     try:
         with tarfile.open(path, "r|gz") as archive:
@@ -69,12 +71,14 @@ def _of_snapshot(path: Path) -> Iterator[tuple[str, bytes]]:
 
 
 def _blocks(file: IO[bytes], digest: hashlib._Hash) -> Iterator[bytes]:
+    """Yield a file's content in blocks, updating ``digest`` with each."""
     while block := file.read(_BLOCK):
         digest.update(block)
         yield block
 
 
 def _of_database(path: Path) -> Iterator[tuple[str, bytes]]:
+    """Yield the entries of a Raft node's ``vault.db``."""
     try:
         with closing(Bolt(path)) as database:
             for key, value in database.items(b"data"):
@@ -83,15 +87,15 @@ def _of_database(path: Path) -> Iterator[tuple[str, bytes]]:
         raise Unreadable(f"{path}: {error}") from None
 
 
-def _of_files(folder: Path) -> Iterator[tuple[str, bytes]]:
-    """The key ``a/b/c`` is the file ``a/b/_c``, with the value in JSON."""
+def _of_files(directory: Path) -> Iterator[tuple[str, bytes]]:
+    """Yield the entries of a ``storage "file"`` directory, where the key ``a/b/c`` is the JSON file ``a/b/_c``."""
 
-    def refuse(error: OSError) -> None:
+    def reraise(error: OSError) -> None:
         raise error
 
-    for place, _, names in os.walk(folder, onerror=refuse):
+    for parent, _, names in os.walk(directory, onerror=reraise):
         for name in names:
-            file = Path(place) / name
+            file = Path(parent) / name
             if not name.startswith("_") or not (raw := file.read_bytes()).strip():
                 continue
             try:
@@ -100,4 +104,4 @@ def _of_files(folder: Path) -> Iterator[tuple[str, bytes]]:
                 if name.endswith(".temp"):  # a write that was interrupted
                     continue
                 raise Unreadable(f"{file} is damaged: it is not an entry of Vault's storage") from None
-            yield str(file.relative_to(folder).with_name(name[1:])), value
+            yield str(file.relative_to(directory).with_name(name[1:])), value

@@ -1,4 +1,4 @@
-"""The stores of old servers. Each can copy its entries."""
+"""The storage backends of old servers that can be migrated."""
 
 from __future__ import annotations
 
@@ -19,38 +19,42 @@ _DATABASE = "vault.db"
 
 
 class OldStore(Protocol):
-    def fill(self, copy: Copy, told: Told) -> None:
-        """Copy all entries. ``told`` is called with their number now and then. Raises Unreadable, also if a server
-        still uses the store."""
+    """The storage of an old server."""
+
+    def fill(self, copy: Copy, progress: Told) -> None:
+        """Copy all entries into ``copy``, calling ``progress`` periodically with the number copied so far.
+
+        Raises Unreadable if the store cannot be read, or if a server is still using it.
+        """
         ...
 
     def last_write(self) -> float:
-        """When it was last written, in seconds since the epoch; 0 if it is unknown. Call this after ``fill``."""
+        """Return the time of the last write in seconds since the epoch, or 0 if unknown. Call this after ``fill``."""
         ...
 
     def nodes(self) -> int:
-        """How many nodes have a copy of their own, of which this is one; 0 or 1 if there are no others."""
+        """Return the number of nodes in the cluster that this data is from, or 0 or 1 if there are no others."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """A snapshot, or the folder of a server that is stopped."""
+    """A snapshot file, or the data directory of a stopped server."""
 
     path: Path
 
-    def fill(self, copy: Copy, told: Told) -> None:
+    def fill(self, copy: Copy, progress: Told) -> None:
         path = self._place
         if not path.is_dir():
-            copy.fill(entries(path), told)
-        elif (path / _DATABASE).exists():  # it has a lock
-            copy.fill(entries(path), told)
+            copy.fill(entries(path), progress)
+        elif (path / _DATABASE).exists():  # bbolt's lock detects a running server
+            copy.fill(entries(path), progress)
             replay(copy, path)
         else:
             if process := server_using(path):
                 raise Unreadable(f"process {process} is a server that uses {path}: stop the old server first")
             before = newest(path)
-            copy.fill(entries(path), told)
+            copy.fill(entries(path), progress)
             if newest(path) != before:
                 raise Unreadable(f"{path} was changed while it was read: stop the old server first")
 
@@ -62,28 +66,31 @@ class Files:
 
     @property
     def _place(self) -> Path:
+        """The snapshot file or data directory, even if ``path`` names the ``vault.db`` in it."""
         return self.path.parent if self.path.name == _DATABASE else self.path
 
 
 @dataclass(frozen=True, slots=True)
 class PostgresqlTable:
+    """The table of a ``storage "postgresql"``. An empty ``table`` selects the default one."""
+
     url: str
     table: str = ""
 
-    def fill(self, copy: Copy, told: Told) -> None:
+    def fill(self, copy: Copy, progress: Told) -> None:
         from .postgresql import fill
 
-        fill(copy, self.url, self.table, told)
+        fill(copy, self.url, self.table, progress)
 
     def last_write(self) -> float:
-        return 0.0  # PostgreSQL does not note it
+        return 0.0  # PostgreSQL does not record it
 
     def nodes(self) -> int:
         return 1
 
 
 def configured(type_: str, options: Mapping[str, str]) -> OldStore:
-    """The store of a ``storage`` block in the old configuration. Raises Unreadable."""
+    """Return the store for a ``storage`` block of the old configuration. Raises Unreadable if it is unsupported."""
     if type_ in ("raft", "file") and options.get("path"):
         return Files(Path(options["path"]))
     if type_ == "postgresql" and options.get("connection_url"):

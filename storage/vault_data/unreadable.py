@@ -1,5 +1,5 @@
-"""The error of everything that reads old data."""
+"""The error that all readers of old data raise."""
 
 
 class Unreadable(Exception):
-    """The old data cannot be read. The message says what it is and what to do."""
+    """The old data cannot be read. The message explains the cause and the remedy."""
