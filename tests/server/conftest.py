@@ -1,4 +1,4 @@
-"""A server without its HTTP, and one with leases; certificates for tests: a CA and what it signs, as PEM files."""
+"""Shared fixtures: in-process servers without an HTTP layer, and a test CA that writes PEM files."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Pair:
 
 
 class Authority:
-    """A CA that writes into ``folder``."""
+    """A test CA that writes its certificate, and the certificates and keys it issues, to ``folder`` as PEM files."""
 
     def __init__(self, folder: Path, name: str = "ca") -> None:
         self.folder = folder
@@ -54,7 +54,7 @@ class Authority:
                 ),
                 critical=False,
             )
-            # Python 3.13 wants these by default.
+            # Python 3.13 verifies certificates strictly by default, which requires these extensions.
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key()), critical=False)
             .add_extension(x509.KeyUsage(True, False, False, False, False, ca, ca, False, False), critical=True)
@@ -62,12 +62,15 @@ class Authority:
         )
 
     def issue(self, name: str, *, password: bytes | None = None, hosts: tuple[str, ...] = ()) -> Pair:
+        """Issue a certificate for localhost, 127.0.0.1 and ``hosts``. The key is encrypted if ``password`` is set."""
         key = ec.generate_private_key(ec.SECP256R1())
         cert = self._sign(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]), key, ca=False, hosts=hosts)
         cert_file, key_file = self.folder / f"{name}.crt", self.folder / f"{name}.key"
         cert_file.write_bytes(cert.public_bytes(serialization.Encoding.PEM))
-        locked = serialization.BestAvailableEncryption(password) if password else serialization.NoEncryption()
-        key_file.write_bytes(key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, locked))
+        encryption = serialization.BestAvailableEncryption(password) if password else serialization.NoEncryption()
+        key_file.write_bytes(
+            key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
+        )
         return Pair(cert_file, key_file, cert.serial_number)
 
 
@@ -84,18 +87,18 @@ def other_authority(tmp_path) -> Authority:
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
     """An unsealed server with ``kv-v1/`` and ``kv-v2/`` mounted."""
-    made = await Server().start(("kv-v1", "kv-v2"))
-    yield made
-    await made.core.stop()
+    instance = await Server().start(("kv-v1", "kv-v2"))
+    yield instance
+    await instance.core.stop()
 
 
 @pytest.fixture
 async def db() -> AsyncIterator[Server]:
-    """A server with an engine of leases at ``db/``; ``db.users`` is the engine."""
+    """A server with an engine that issues leases mounted at ``db/``. The engine is available as ``db.users``."""
     server, users = await serve()
     server.users = users  # type: ignore[attr-defined]
     server.tenant.revocations.luck = lambda: 0.5
-    server.tenant.namespaces.reaper.task.cancel()  # tests say themselves when
+    server.tenant.namespaces.reaper.task.cancel()  # Tests trigger expiration explicitly.
     await server.policy("all", 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }')
     yield server
     await server.core.stop()

@@ -1,7 +1,8 @@
-"""What requests leave behind for the garbage collector: objects that refer to each other in a circle.
+"""Detects reference cycles that requests leave for the garbage collector.
 
-``python garbage.py FILE server ...`` is the ``caveau`` command with the collector switched off, also in its worker
-processes. When a process gets SIGUSR1, it writes what the collector would have found to FILE.PID: see ``left_behind``.
+``python garbage.py FILE server ...`` runs the ``caveau`` command with the garbage collector disabled, including in
+worker processes. On SIGUSR1, a process writes the cycles that the collector would have freed to FILE.PID. See
+``collect_cycles``.
 """
 
 from __future__ import annotations
@@ -24,20 +25,21 @@ PROGRAM = [sys.executable, __file__]
 
 
 def left_behind(file: Path, pid: int) -> list[list[str]]:
-    """The circles that requests have left in a process since the last call, each as the names of its objects."""
-    found = Path(f"{file}.{pid}")
-    found.unlink(missing_ok=True)
+    """Return the reference cycles that requests created in a process since the last call, as lists of object names."""
+    report = Path(f"{file}.{pid}")
+    report.unlink(missing_ok=True)
     os.kill(pid, signal.SIGUSR1)
-    until(found.exists)
-    circles: list[list[str]] = json.loads(found.read_text())
-    return circles
+    until(report.exists)
+    cycles: list[list[str]] = json.loads(report.read_text())
+    return cycles
 
 
 def main(file: str, *arguments: str) -> int:
+    """Run the ``caveau`` command with the collector disabled, and write a cycle report on each SIGUSR1."""
     from caveau.cli.main import main
     from caveau.server.runtime import memory
 
-    memory.settle = lambda serves: None  # it would switch the collector on
+    memory.settle = lambda serves: None  # The real function would enable the collector.
     gc.disable()
     signal.signal(signal.SIGUSR1, lambda *_: threading.Thread(target=_write, args=(f"{file}.{os.getpid()}",)).start())
     sys.argv = ["caveau", *arguments]
@@ -45,77 +47,82 @@ def main(file: str, *arguments: str) -> int:
 
 
 def _write(file: str) -> None:
+    """Collect garbage and atomically write the request-related cycles to ``file`` as JSON."""
     gc.set_debug(gc.DEBUG_SAVEALL)
     gc.collect()
     gc.set_debug(0)
-    circles = [sorted({_name(each) for each in circle}) for circle in _circles(gc.garbage) if _is_of_requests(circle)]
+    cycles = [sorted({_name(obj) for obj in cycle}) for cycle in _circles(gc.garbage) if _is_of_requests(cycle)]
     gc.garbage.clear()
     gc.collect()
-    gc.freeze()  # to be quick the next time
-    Path(f"{file}.part").write_text(json.dumps(circles))
+    gc.freeze()  # Makes the next collection faster.
+    Path(f"{file}.part").write_text(json.dumps(cycles))
     Path(f"{file}.part").rename(file)
 
 
 def _circles(objects: Sequence[Any]) -> Iterator[list[Any]]:
-    """The groups of objects that all refer to each other, directly or not (Tarjan's algorithm)."""
-    places = {id(each): place for place, each in enumerate(objects)}
-    refers = [[places[id(other)] for other in gc.get_referents(each) if id(other) in places] for each in objects]
+    """Yield the strongly connected components of the reference graph that contain a cycle (Tarjan's algorithm)."""
+    index_by_id = {id(item): index for index, item in enumerate(objects)}
+    referents = [
+        [index_by_id[id(other)] for other in gc.get_referents(item) if id(other) in index_by_id] for item in objects
+    ]
     order: dict[int, int] = {}
-    lowest: dict[int, int] = {}
+    lowlink: dict[int, int] = {}
     path: list[int] = []
     on_path: set[int] = set()
 
-    def enter(place: int) -> tuple[int, Iterator[int]]:
-        order[place] = lowest[place] = len(order)
-        path.append(place)
-        on_path.add(place)
-        return place, iter(refers[place])
+    def enter(index: int) -> tuple[int, Iterator[int]]:
+        order[index] = lowlink[index] = len(order)
+        path.append(index)
+        on_path.add(index)
+        return index, iter(referents[index])
 
     for start in range(len(objects)):
-        steps = [] if start in order else [enter(start)]
-        while steps:
-            place, others = steps[-1]
+        stack = [] if start in order else [enter(start)]
+        while stack:
+            index, others = stack[-1]
             for other in others:
                 if other not in order:
-                    steps.append(enter(other))
+                    stack.append(enter(other))
                     break
                 if other in on_path:
-                    lowest[place] = min(lowest[place], order[other])
+                    lowlink[index] = min(lowlink[index], order[other])
             else:
-                steps.pop()
-                if steps:
-                    above = steps[-1][0]
-                    lowest[above] = min(lowest[above], lowest[place])
-                if lowest[place] == order[place]:
-                    circle = path[path.index(place) :]
-                    del path[-len(circle) :]
-                    on_path.difference_update(circle)
-                    if len(circle) > 1 or place in refers[place]:
-                        yield [objects[each] for each in circle]
+                stack.pop()
+                if stack:
+                    parent = stack[-1][0]
+                    lowlink[parent] = min(lowlink[parent], lowlink[index])
+                if lowlink[index] == order[index]:
+                    cycle = path[path.index(index) :]
+                    del path[-len(cycle) :]
+                    on_path.difference_update(cycle)
+                    if len(cycle) > 1 or index in referents[index]:
+                        yield [objects[item] for item in cycle]
 
 
-def _is_of_requests(circle: Sequence[Any]) -> bool:
-    """Whether a circle is not just left over from the first import of a module: those have classes, and what helped to
-    make them."""
+def _is_of_requests(cycle: Sequence[Any]) -> bool:
+    """Return whether a cycle was created by request handling.
+
+    Cycles that contain a class are excluded, because they are left over from the first import of a module.
+    """
     kinds = BaseException, TracebackType, FrameType, CoroutineType, asyncio.Future
-    return not any(isinstance(each, type) for each in circle) and any(
-        isinstance(each, kinds)
-        or (each.__module__ if isinstance(each, FunctionType) else type(each).__module__).startswith(
+    return not any(isinstance(obj, type) for obj in cycle) and any(
+        isinstance(obj, kinds)
+        or (obj.__module__ if isinstance(obj, FunctionType) else type(obj).__module__).startswith(
             ("caveau.", "aiohttp.")
         )
-        for each in circle
+        for obj in cycle
     )
 
 
-def _name(each: Any) -> str:
-    """What a developer needs to find an object in the code, without the data in it."""
-    if isinstance(each, FrameType):
-        return f"frame of {each.f_code.co_qualname}, line {each.f_lineno}"
-    if isinstance(each, FunctionType | CoroutineType | MethodType):
-        return f"{type(each).__name__} {each.__qualname__}"
-    if isinstance(each, BaseException):
-        return f"{type(each).__name__}: {each}"
-    return f"{type(each).__module__}.{type(each).__qualname__}"
+def _name(obj: Any) -> str:
+    """Describe an object well enough to find it in the code, without including its contents."""
+    if isinstance(obj, FrameType):
+        return f"frame of {obj.f_code.co_qualname}, line {obj.f_lineno}"
+    if isinstance(obj, FunctionType | CoroutineType | MethodType):
+        return f"{type(obj).__name__} {obj.__qualname__}"
+    if isinstance(obj, BaseException):
+        return f"{type(obj).__name__}: {obj}"
+    return f"{type(obj).__module__}.{type(obj).__qualname__}"
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ class Sharing(Server):
         return self
 
     async def put(self, *names):
+        """Write a secret with each name to both KV mounts."""
         for name in names:
             await self.call("update", f"v1/{name}", {"a": "b"})
             await self.call("update", f"v2/data/{name}", {"data": {"a": "b"}})
@@ -38,9 +39,10 @@ class Sharing(Server):
     async def grants(self, name):
         return (await self.call("read", f"sys/grants/entity/name/{name}")).data["grants"]
 
-    async def allows(self, token, op, path, data=None, **more):
+    async def allows(self, token, op, path, data=None, **options):
+        """Return whether ``token`` is authorized for the request. A 404 counts as authorized."""
         try:
-            await self.call(op, path, data, token, **more)
+            await self.call(op, path, data, token, **options)
         except PermissionDenied:
             return False
         except NotFound:

@@ -1,4 +1,4 @@
-"""A whole server without its HTTP, on an in-memory store and a clock that tests advance."""
+"""A complete server without the HTTP layer, backed by an in-memory store and a fake clock."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 
 for _kind in ("secret", "auth"):
-    for _name in plugins.installed(_kind):  # importing reads files, which no test may do on the loop
+    for _name in plugins.installed(_kind):  # Importing reads files, which tests must not do on the event loop.
         plugins.load(_kind, _name)
 
 
 class SlowStore(InmemStore):
-    """Every access lets other tasks run first, as a real store would."""
+    """An in-memory store that yields to the event loop on every access, as a real store would."""
 
     async def get(self, key: str) -> bytes | None:
         await asyncio.sleep(0)
@@ -40,11 +40,11 @@ class SlowStore(InmemStore):
     def commit(self, batch: Batch) -> Awaitable[None]:
         done = super().commit(batch)
 
-        async def later() -> None:
+        async def yield_then_commit() -> None:
             await asyncio.sleep(0)
             await done
 
-        return later()
+        return yield_then_commit()
 
 
 async def enable(tenant: Tenant, entry: MountEntry) -> Mount:
@@ -53,7 +53,9 @@ async def enable(tenant: Tenant, entry: MountEntry) -> Mount:
 
 
 class Server:
-    """A core and what a client of it needs: ``root`` (a token), ``keys`` (unseal keys), ``call``."""
+    """A ``Core`` with client helpers. ``root`` is the root token, ``keys`` are the unseal keys, and ``call`` sends a
+    request.
+    """
 
     def __init__(self, store: InmemStore | None = None, **config: Any) -> None:
         self.clock = FakeClock()
@@ -68,9 +70,11 @@ class Server:
         return self.core.unsealed()
 
     async def start(self, mounts: tuple[str, ...] = ()) -> Server:
-        """Initialise with one key, unseal, and mount engines: ``kv-v2`` at ``kv-v2/`` and so on."""
-        made = await initialize(self.core.seal, secret_shares=1, secret_threshold=1, stay_open=True)
-        self.keys, self.root = made["keys_base64"], made["root_token"]
+        """Initialise with one key share, unseal, and mount each engine type in ``mounts`` at a path of the same
+        name.
+        """
+        init_result = await initialize(self.core.seal, secret_shares=1, secret_threshold=1, stay_open=True)
+        self.keys, self.root = init_result["keys_base64"], init_result["root_token"]
         for kind in mounts:
             await self.call("update", f"sys/mounts/{kind}", {"type": kind})
         return self
@@ -79,7 +83,9 @@ class Server:
         await self.core.seal.unseal(self.keys[0])
 
     async def unseal_during(self, request: Callable[[], Awaitable[Any]]) -> list[Any]:
-        """Unseal while a new request starts in every iteration of the event loop. Returns their results and errors."""
+        """Unseal while starting a new request in every iteration of the event loop, and return their results and
+        errors.
+        """
         requests = []
         unsealing = asyncio.create_task(self.unseal())
 
@@ -96,9 +102,12 @@ class Server:
         await self.core.seal.seal()
 
     async def call(
-        self, op: str, path: str, data: dict[str, Any] | None = None, token: str | None = None, **incoming: Any
+        self, op: str, path: str, data: dict[str, Any] | None = None, token: str | None = None, **request_fields: Any
     ) -> Response:
-        """One request, by the root token unless told otherwise ("" is without one); raises CaveauError."""
+        """Send a request and return the response. Raises CaveauError if the request fails.
+
+        The root token is used by default. Pass ``token=""`` for an unauthenticated request.
+        """
         if op in ("list", "scan") and not path.endswith("/"):
             path += "/"
         return await self.core.handle(
@@ -108,12 +117,12 @@ class Server:
                 path,
                 token=self.root if token is None else token,
                 data=data or {},
-                **({"remote_address": "127.0.0.1"} | incoming),
+                **({"remote_address": "127.0.0.1"} | request_fields),
             )
         )
 
     async def token(self, policies: list[str] | None = None, *, by: str | None = None, **params: Any) -> str:
-        """Create a token and give its text; ``at`` is the path to create it at."""
+        """Create a token and return it. ``by`` is the parent token, and ``at`` overrides the creation endpoint."""
         path = params.pop("at", "auth/token/create")
         if policies is not None:
             params["policies"] = policies
@@ -126,10 +135,11 @@ class Server:
 
     async def lookup(self, token: str) -> dict[str, Any]:
         response = await self.call("update", "auth/token/lookup", {"token": token})
-        found: dict[str, Any] = response.data
-        return found
+        data: dict[str, Any] = response.data
+        return data
 
     async def alive(self, token: str) -> bool:
+        """Return whether the token is still valid."""
         try:
             await self.lookup(token)
         except PermissionDenied:
@@ -137,22 +147,22 @@ class Server:
         return True
 
     async def reap(self) -> int:
-        """End what is due now, as the background task would."""
+        """Process the expiry entries that are due, as the background task would."""
         return await self.tenant.expiry.reap(self.clock.time())
 
     async def keys_stored(self, prefix: str = "") -> list[str]:
-        """Every key of the physical store under ``prefix``."""
-        found, folders = [], [prefix]
+        """Return every key in the physical store under ``prefix``."""
+        keys, folders = [], [prefix]
         while folders:
             folder = folders.pop()
             for name in await self.store.list(folder):
-                (folders if name.endswith("/") else found).append(folder + name)
-        return found
+                (folders if name.endswith("/") else keys).append(folder + name)
+        return keys
 
     async def plain(self) -> dict[str, bytes]:
-        """Every entry behind the barrier, decrypted."""
+        """Return every entry under ``namespaces/``, decrypted with the barrier."""
         return {
-            key: self.core.seal.barrier.decrypt(key, sealed)
+            key: self.core.seal.barrier.decrypt(key, ciphertext)
             for key in await self.keys_stored("namespaces/")
-            if (sealed := await InmemStore.get(self.store, key)) is not None
+            if (ciphertext := await InmemStore.get(self.store, key)) is not None
         }

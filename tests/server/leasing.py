@@ -1,4 +1,4 @@
-"""An engine that gives leases, for tests and for the benchmark, and a server with it at ``db/``."""
+"""Engines that issue leases, for tests and benchmarks, and a server with one mounted at ``db/``."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ class Name(Params):
 
 
 class Users(Engine):
-    """Users of a database that is a dictionary."""
+    """Issues dynamic users of a fake in-memory database."""
 
     def __init__(self, context: Any) -> None:
         super().__init__(context)
-        self.users: dict[str, int] = {}  # how often each was revoked, while it is there or not
+        self.users: dict[str, int] = {}  # Revocation attempts per user, whether or not the user still exists.
         self.present: set[str] = set()
-        self.broken = ""  # the error of the next revocations
+        self.broken = ""  # If set, revocations fail with this message.
         self.renewals: list[int] = []
         self.made = 0
 
@@ -38,13 +38,13 @@ class Users(Engine):
 
     @read("creds/{name}", writes=True, external=True)
     async def creds(self, req: Request, p: Name) -> Response:
-        """Make a user elsewhere."""
+        """Create a user in the external system."""
         user, lease = self._lease("user", p)
         return Response(data={"user": user}, lease=lease)
 
     @read("clash/{name}", writes=True, external=True)
     async def clash(self, req: Request, p: Name) -> Response:
-        """Make a user, and meet another request in the store."""
+        """Create a user, then write a key that a concurrent request may conflict with."""
         user, lease = self._lease("user", p)
         await req.storage.get("clash")
         await self.meddle()
@@ -53,7 +53,7 @@ class Users(Engine):
 
     @update("inner/{name}", writes=True)
     async def inner(self, req: Request, p: Name) -> Response:
-        """Make a user in the store."""
+        """Create a user that exists only in storage."""
         user, lease = self._lease("inner", p)
         req.storage.put(f"inner/{user}", b"x")
         return Response(data={"user": user}, lease=lease)
@@ -62,7 +62,7 @@ class Users(Engine):
         return ("user", {"user": internal["username"]}) if secret_type == "creds" else None
 
     async def meddle(self) -> None:
-        """Replaced by tests."""
+        """Do nothing. Tests replace this hook to run code in the middle of a request."""
 
     @renew("user")
     async def extend(self, req: Request, lease: Lease, increment: int) -> Lease:
@@ -92,13 +92,15 @@ class Users(Engine):
 
 
 class Codes(Engine):
-    """Numbers that are in the store alone, and end with their lease; ``broken`` is one that cannot."""
+    """Issues numbers that exist only in storage and are deleted with their lease. Revoking the number ``broken``
+    fails.
+    """
 
     broken = ""
 
     @update("code/{name}", writes=True)
     async def code(self, req: Request, p: Name) -> Response:
-        """Give the next number."""
+        """Issue the next number."""
         number = str(len(await req.storage.list("code/")) + 1)
         req.storage.put(f"code/{number}", b"x")
         return Response(data={"code": number}, lease=Lease("code", 60, internal={"code": number}))
@@ -115,7 +117,7 @@ class Codes(Engine):
 
 
 async def serve(store: Any = None, **config: Any) -> tuple[Server, Users]:
-    """A server with the engine at ``db/``: default lease 1 h, at most 10 h."""
+    """Start a server with the engine at ``db/``. The default lease TTL is 1 hour, and the maximum is 10 hours."""
     server = await Server(store).start()
     return server, await mount(server, **config)
 
@@ -123,16 +125,16 @@ async def serve(store: Any = None, **config: Any) -> tuple[Server, Users]:
 async def mount(
     server: Server, path: str = "db/", default: int = 3600, maximum: int = 36000, tenant: Tenant | None = None
 ) -> Users:
-    """Mount the engine, in the root namespace unless told otherwise."""
+    """Mount the engine, by default in the root namespace."""
     server.core.own_engines["users"] = Users
     entry = MountEntry.new(path, "users", config=MountConfig(default_lease_ttl=default, max_lease_ttl=maximum))
-    made = await enable(tenant or server.tenant, entry)
-    assert isinstance(made.engine, Users)
-    return made.engine
+    mounted = await enable(tenant or server.tenant, entry)
+    assert isinstance(mounted.engine, Users)
+    return mounted.engine
 
 
 async def give(db: Server, path: str = "db/creds/web", token: str | None = None, **params: Any) -> str:
-    """Ask for a secret: the id of its lease."""
+    """Request a secret and return its lease ID."""
     return (await db.call("read", path, params, token)).lease_id
 
 

@@ -1,4 +1,4 @@
-"""The harness's server behind a real listener on loopback, and a client that sends exactly what it is told."""
+"""Serves a test server on a loopback listener, with a raw HTTP client that sends requests unmodified."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ class Answer:
 
     @property
     def errors(self) -> list[str]:
-        found: list[str] = self.json["errors"]
-        return found
+        errors: list[str] = self.json["errors"]
+        return errors
 
 
 @dataclass
 class Client:
-    """One connection at a time; it is opened again when the server is to close it."""
+    """A raw HTTP/1.1 client with one connection, which it reopens after the server closes it."""
 
     server: Server
     listener: Listener
@@ -44,36 +44,42 @@ class Client:
     async def ask(
         self, verb: str, path: str, body: Any = None, token: str | None = None, **headers: str | None
     ) -> Answer:
-        """Send a request, by the root token unless told otherwise. ``x_y`` is the header ``x-y``; None leaves
-        it out. ``body``: bytes as they are, anything else as JSON."""
+        """Send a request, by default with the root token, and return the response.
+
+        A keyword argument ``x_y`` sets the header ``x-y``, and None omits it. A ``body`` of bytes is sent unchanged,
+        and any other value as JSON.
+        """
         raw = b"" if body is None else body if isinstance(body, bytes) else orjson.dumps(body)
-        sent: dict[str, str | None] = {"host": "test", "x-vault-token": self.server.root if token is None else token}
+        all_headers: dict[str, str | None] = {
+            "host": "test",
+            "x-vault-token": self.server.root if token is None else token,
+        }
         if raw:
-            sent["content-length"] = str(len(raw))
-        sent |= {name.replace("_", "-"): value for name, value in headers.items()}
-        lines = [f"{verb} {path} HTTP/1.1", *(f"{name}: {value}" for name, value in sent.items() if value)]
+            all_headers["content-length"] = str(len(raw))
+        all_headers |= {name.replace("_", "-"): value for name, value in headers.items()}
+        lines = [f"{verb} {path} HTTP/1.1", *(f"{name}: {value}" for name, value in all_headers.items() if value)]
         return await self.send("\r\n".join([*lines, "", ""]).encode() + raw, head=verb == "HEAD")
 
     async def send(self, data: bytes, *, head: bool = False) -> Answer:
-        """Send bytes and read one answer."""
+        """Send raw bytes and read one response. ``head`` means that the response has no body."""
         if self._writer is None or self._reader is None:
             host, port = self.listener.address.rsplit(":", 1)
             self._reader, self._writer = await asyncio.open_connection(host, int(port))
         self._writer.write(data)
         async with asyncio.timeout(60):
-            answer, last = await self._read(self._reader, head)
-        if last:
+            response, closing = await self._read(self._reader, head)
+        if closing:
             await self.close()
-        return answer
+        return response
 
     async def _read(self, reader: asyncio.StreamReader, head: bool) -> tuple[Answer, bool]:
-        """An answer, and whether it is the connection's last."""
-        top, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")[:-2]
+        """Read a response, and return it with a flag for whether the server closes the connection afterwards."""
+        status_line, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")[:-2]
         pairs = (line.partition(": ") for line in lines)
         headers = {name.lower(): value for name, _, value in pairs}
         body = b"" if head else await reader.readexactly(int(headers.get("content-length", 0)))
-        last = top.startswith("HTTP/1.0") or headers.get("connection") == "close"
-        return Answer(int(top.split()[1]), headers, body), last
+        closing = status_line.startswith("HTTP/1.0") or headers.get("connection") == "close"
+        return Answer(int(status_line.split()[1]), headers, body), closing
 
     async def close(self) -> None:
         if self._writer is not None:
@@ -85,7 +91,7 @@ class Client:
 
 @contextlib.asynccontextmanager
 async def serving(server: Server, **config: Any) -> AsyncIterator[Client]:
-    """A client of ``server`` over HTTP; ``config`` are settings of the listener."""
+    """Serve ``server`` over HTTP and yield a client for it. ``config`` holds the listener settings."""
     listener = Listener(ListenerConfig(address="127.0.0.1:0", tls_disable=True, **config))
     await asyncio.to_thread(listener.bind)
     await listener.serve(handler(Edge(server.core, listener.config), listener.config, server.core.config))

@@ -1,4 +1,4 @@
-"""``caveau server`` as a process."""
+"""Runs ``caveau server`` as a child process."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ STARTED = "==> Caveau server started!"
 
 
 class Run:
-    """A server process; ``out`` and ``log`` are its standard output and error.
+    """A server process. ``out`` and ``log`` are its standard output and standard error.
 
-    ``whole``: start the program anew, as a user does. Otherwise, it is a copy of a process, which is much quicker.
-    ``stdout``: its output goes there instead. ``wrapper``: a program that runs the command at its end.
+    By default the server is forked from a running process, which is much faster. With ``whole``, it starts in a new
+    interpreter, as it does for a user. ``stdout`` is a file descriptor that receives the output instead of ``out``.
+    ``wrapper`` is a command prefix, to which the server command is appended.
     """
 
     def __init__(
@@ -32,9 +33,9 @@ class Run:
         wrapper: tuple[str, ...] = (),
     ) -> None:
         self.out_file, self.log_file = home / "out", home / "log"
-        dropped = ("BAO_", "VAULT_", "CAVEAU_")
-        kept = {k: v for k, v in os.environ.items() if not k.startswith(dropped)}
-        environment = kept | {"HOME": str(home)} | (environ or {})
+        excluded_prefixes = ("BAO_", "VAULT_", "CAVEAU_")
+        inherited = {k: v for k, v in os.environ.items() if not k.startswith(excluded_prefixes)}
+        environment = inherited | {"HOME": str(home)} | (environ or {})
         self.out_file.write_bytes(b"")
         self.log_file.write_bytes(b"")
         self.process: subprocess.Popen[bytes] | Forked
@@ -57,6 +58,7 @@ class Run:
         return self.log_file.read_text()
 
     def wait_for(self, condition) -> None:
+        """Poll until ``condition()`` is true. Fails if the process exits or two minutes pass."""
         deadline = time.monotonic() + 120
         while not condition():
             assert time.monotonic() < deadline, f"{self.out}\n{self.log}"
@@ -64,15 +66,18 @@ class Run:
             time.sleep(0.01)
 
     def started(self) -> Run:
+        """Wait until the server has started, and return ``self``."""
         self.wait_for(lambda: STARTED in self.out)
         return self
 
     def end(self, number: int = signal.SIGTERM) -> int:
+        """Send a signal, wait for the process to exit, and return its exit code."""
         self.process.send_signal(number)
         return self.process.wait(120)
 
 
 def port_of(run: Run) -> int:
-    found = re.search(r'addr: "127\.0\.0\.1:(\d+)"', run.out)
-    assert found, run.out
-    return int(found[1])
+    """Return the listener port from the server's startup output."""
+    match = re.search(r'addr: "127\.0\.0\.1:(\d+)"', run.out)
+    assert match, run.out
+    return int(match[1])

@@ -1,4 +1,4 @@
-"""Real listeners on loopback, and clients that send exactly what they are told."""
+"""Real listeners on loopback, and raw clients that send bytes unmodified."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ async def hello(request: HttpRequest) -> Answer:
 
 
 def both_loops(test):
-    """Run an async test on uvloop, which serves, and on asyncio's loop, for platforms without it."""
+    """Run an async test on uvloop, which the server uses, and on the asyncio loop, which is the fallback."""
 
     @functools.wraps(test)
     def run(loop_factory, **fixtures):
         with asyncio.Runner(loop_factory=loop_factory) as runner:
             runner.run(test(**fixtures))
 
-    own = inspect.signature(test)
+    signature = inspect.signature(test)
     loop = inspect.Parameter("loop_factory", inspect.Parameter.KEYWORD_ONLY)
-    run.__signature__ = own.replace(parameters=[*own.parameters.values(), loop])
+    run.__signature__ = signature.replace(parameters=[*signature.parameters.values(), loop])
     return pytest.mark.parametrize("loop_factory", [asyncio.new_event_loop, uvloop.new_event_loop])(run)
 
 
@@ -43,6 +43,7 @@ async def bind(config: ListenerConfig) -> Listener:
 
 
 async def until(condition) -> None:
+    """Poll until ``condition()`` is true, for at most two minutes."""
     async with asyncio.timeout(120):
         while not condition():  # noqa: ASYNC110
             await asyncio.sleep(0.01)
@@ -59,6 +60,7 @@ async def serving(config: ListenerConfig, handler=hello):
 
 
 def plain(**options) -> ListenerConfig:
+    """Return the configuration of a loopback listener without TLS."""
     return ListenerConfig(address="127.0.0.1:0", tls_disable=True, **options)
 
 
@@ -68,7 +70,7 @@ async def dial(listener: Listener, context: ssl.SSLContext | None = None):
 
 
 async def exchange(listener: Listener, data: bytes, context: ssl.SSLContext | None = None) -> bytes:
-    """What the server answers to ``data`` until it closes the connection."""
+    """Send ``data`` and return everything that the server sends until it closes the connection."""
     reader, writer = await dial(listener, context)
     writer.write(data)
     try:
@@ -80,4 +82,5 @@ async def exchange(listener: Listener, data: bytes, context: ssl.SSLContext | No
 
 
 async def ask(listener: Listener, context: ssl.SSLContext | None = None) -> bytes:
+    """Send a GET request on a new connection and return the raw response."""
     return await exchange(listener, b"GET /x HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", context)

@@ -12,7 +12,7 @@ from caveau.tests.server.overhttp import Client
 
 
 class Subscriber:
-    """A WebSocket, from which ``next`` reads an event."""
+    """A WebSocket event subscription. ``next`` reads one event."""
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         self.socket = socket
@@ -24,14 +24,16 @@ class Subscriber:
         return event
 
     async def types(self, count: int) -> list[str]:
+        """Return the types of the next ``count`` events."""
         return [(await self.next())["data"]["event_type"] for _ in range(count)]
 
     async def told(self, count: int) -> list[tuple[str, dict[str, str]]]:
-        """The types of the next events, and their metadata."""
-        found = [(await self.next())["data"] for _ in range(count)]
-        return [(each["event_type"], each["event"]["metadata"]) for each in found]
+        """Return the type and metadata of the next ``count`` events."""
+        events = [(await self.next())["data"] for _ in range(count)]
+        return [(event["event_type"], event["event"]["metadata"]) for event in events]
 
     async def closed(self) -> None:
+        """Assert that the next message closes the WebSocket."""
         assert (await self.socket.receive(10)).type is aiohttp.WSMsgType.CLOSE
 
 
@@ -39,7 +41,10 @@ class Subscriber:
 async def subscribed(
     client: Client, pattern: str = "kv*", token: str | None = None, **query: Any
 ) -> AsyncIterator[Subscriber]:
-    """Subscribe at ``at``, a namespace, by the root token unless told otherwise."""
+    """Subscribe to the events that match ``pattern``, by default with the root token.
+
+    The keyword ``at`` selects a namespace and ``headers`` adds request headers. Other keywords are query parameters.
+    """
     headers = {"X-Vault-Token": client.server.root if token is None else token, **query.pop("headers", {})}
     url = f"http://{client.listener.address}/v1/{query.pop('at', '')}sys/events/subscribe/{pattern}"
     async with (

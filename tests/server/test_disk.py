@@ -1,4 +1,4 @@
-"""What a thief of the disk finds."""
+"""An attacker who steals the disk finds no plaintext secrets."""
 
 from __future__ import annotations
 
@@ -19,17 +19,19 @@ PLANTED = "planted-secret-value-0123456789"
 
 
 async def fill(directory: Path) -> list[bytes]:
-    """Run a server there, plant secrets in every place a client can write to, and give what must not be found."""
+    """Run a server in ``directory``, write a secret everywhere a client can, and return the values that must not be on
+    disk.
+    """
     store = SqliteStore(directory)
     await store.open()
     core = Core(ServerConfig(), store, ShamirSeal(), clock=FakeClock())
-    made = await initialize(core.seal, secret_shares=1, secret_threshold=1)
-    await core.seal.unseal(made["keys_base64"][0])
-    root: str = made["root_token"]
+    init_result = await initialize(core.seal, secret_shares=1, secret_threshold=1)
+    await core.seal.unseal(init_result["keys_base64"][0])
+    root: str = init_result["root_token"]
 
     async def call(op: str, path: str, data: dict[str, object] | None = None, wrap: float | None = None) -> object:
-        answer = await core.handle(Incoming("r", op, path, root, data or {}, {}, wrap))
-        return answer.auth or answer.wrap_info or answer.data
+        response = await core.handle(Incoming("r", op, path, root, data or {}, {}, wrap))
+        return response.auth or response.wrap_info or response.data
 
     await call("update", "sys/mounts/v1", {"type": "kv", "description": PLANTED})
     await call("update", "sys/mounts/v2", {"type": "kv-v2"})
@@ -52,7 +54,7 @@ async def fill(directory: Path) -> list[bytes]:
         auth["client_token"].encode(),
         auth["accessor"].encode(),
         wrapped.token.encode(),  # type: ignore[union-attr, attr-defined]
-        base64.b64decode(made["keys_base64"][0])[:32],
+        base64.b64decode(init_result["keys_base64"][0])[:32],
     ]
 
 

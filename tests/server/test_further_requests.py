@@ -1,12 +1,12 @@
-"""Whatever the server does at further paths for a caller, they could have done with requests of their own.
+"""Subrequests do nothing for a caller that the caller could not do with direct requests.
 
-Random policies apply to three mounts with the same secrets. On the first one, the caller copies, moves, searches,
-restores, exports, and asks who can read a secret. On the second one, they look at everything with plain requests. On
-the third one, they try to change with plain requests what has changed on the first one.
+Random policies apply to three mounts with the same secrets. On the first, the caller copies, moves, searches, restores,
+exports, and queries who can read a secret. On the second, they try to read everything with direct requests. On the
+third, they try to reproduce the changes of the first with direct requests.
 
-Every value, field, note and name has a mark of its own. So one can find out what an answer shows.
+Every value, field, note and name contains a unique marker, which identifies what a response reveals.
 
-``CAVEAU_GATE_EXAMPLES`` is the number of policies, and ``CAVEAU_SEED`` the first of their seeds.
+``CAVEAU_GATE_EXAMPLES`` is the number of policies, and ``CAVEAU_SEED`` is the first seed.
 """
 
 from __future__ import annotations
@@ -49,32 +49,33 @@ CONDITIONS = (
 
 
 def marks(data: Any) -> set[str]:
+    """Return the markers that occur in ``data``."""
     return set(MARK.findall((data if isinstance(data, bytes) else dumps(data)).decode()))
 
 
 def rules(random: random.Random, mounts: tuple[str, ...]) -> str:
-    """Random rules, the same for each of the mounts."""
-    found = []
+    """Return a random policy with the same rules for each mount."""
+    blocks = []
     for _ in range(random.randint(2, 8)):
         scope = f"{random.choice(SECTIONS)}/{random.choice(SCOPES)}"
         granted = random.sample(CAPABILITIES, random.randint(2, len(CAPABILITIES)))
         condition = random.choice(CONDITIONS) if random.random() < 0.3 else ""
         if condition.startswith(("list", "pagination")) and "list" not in granted:
             condition = ""
-        words = ", ".join(f'"{each}"' for each in granted)
-        found += [f'path "{mount}/{scope}" {{\n capabilities = [{words}]\n {condition}\n}}' for mount in mounts]
+        words = ", ".join(f'"{word}"' for word in granted)
+        blocks += [f'path "{mount}/{scope}" {{\n capabilities = [{words}]\n {condition}\n}}' for mount in mounts]
     for path, words in (
         ("sys/internal/acl/who-can", '"read", "sudo"'),
         ("auth/userpass/users/", '"list"'),
         ("identity/entity/name/", '"list"'),
     ):
         if random.random() < 0.5:
-            found.append(f'path "{path}" {{ capabilities = [{words}] }}')
-    return "\n".join(found)
+            blocks.append(f'path "{path}" {{ capabilities = [{words}] }}')
+    return "\n".join(blocks)
 
 
 class Somebody:
-    """A user with requests, and what the answers have shown."""
+    """A caller that collects in ``knows`` the markers that responses have revealed to it."""
 
     def __init__(self, server: Server, token: str) -> None:
         self._server = server
@@ -82,22 +83,22 @@ class Somebody:
         self.knows: set[str] = set()
 
     async def ask(self, op: str, path: str, data: dict[str, Any] | None = None) -> Any:
-        """The data of the answer, or None after a refusal."""
+        """Send a request and return the response data, or None if the request fails."""
         try:
-            answer = await self._server.call(op, path, data, self.token)
+            response = await self._server.call(op, path, data, self.token)
         except CaveauError as error:
             self.knows |= marks(error.messages) - marks([path, data])
             self.knows |= marks(error.data or {})
             return None
-        self.knows |= marks([answer.data, list(answer.warnings)]) - marks([path, data])
-        return {} if answer.data is None else answer.data
+        self.knows |= marks([response.data, list(response.warnings)]) - marks([path, data])
+        return {} if response.data is None else response.data
 
     async def looks_around(self, mount: str) -> None:
-        """Try every request that could show something."""
+        """Try every request that could reveal something."""
         await self.ask("read", "sys/internal/ui/resultant-acl")
         for people in ("auth/userpass/users/", "identity/entity/name/"):
             await self.ask("list", people)
-        names = (*NAMES, GONE, *(f"new/{each.rpartition('/')[2]}" for each in (*NAMES, GONE)))
+        names = (*NAMES, GONE, *(f"new/{secret_name.rpartition('/')[2]}" for secret_name in (*NAMES, GONE)))
         for undeleted in (False, True):
             for name in names if undeleted else ():
                 await self.ask("update", f"{mount}/restore/{name}")
@@ -115,6 +116,7 @@ class Somebody:
 
 
 async def fill(server: Server, mount: str, random: random.Random) -> None:
+    """Mount KV version 2 and fill it with marked secrets, with random versions, metadata and deletions."""
     await server.call("update", f"sys/mounts/{mount}", {"type": "kv-v2"})
     for name in (*NAMES, GONE):
         word = name.rpartition("name-")[2].removesuffix("-m")
@@ -131,8 +133,8 @@ async def fill(server: Server, mount: str, random: random.Random) -> None:
 
 
 async def contents(server: Server, mount: str) -> dict[str, dict[str, set[str]]]:
-    """The marks in each version of all secrets, including deleted ones."""
-    found: dict[str, dict[str, set[str]]] = {}
+    """Return the markers in each version of every secret, including deleted versions."""
+    markers: dict[str, dict[str, set[str]]] = {}
     engine, storage = (
         server.tenant.router.get(f"{mount}/").engine,
         server.tenant.storage(server.tenant.store, f"{mount}/"),
@@ -140,12 +142,12 @@ async def contents(server: Server, mount: str) -> dict[str, dict[str, set[str]]]
     async for name in engine.names(storage):
         secret = await engine.find(storage, name)
         texts = {number: await engine.data(storage, name, int(number)) for number in secret.versions}
-        found[name] = {number: marks(text) for number, text in texts.items() if text}
-    return found
+        markers[name] = {number: marks(text) for number, text in texts.items() if text}
+    return markers
 
 
 def errand(random: random.Random) -> tuple[str, str, dict[str, Any]]:
-    """Something to ask of the server: operation, path and parameters. MOUNT stands for the mount."""
+    """Return the operation, path and parameters of a random request. MOUNT is a placeholder for the mount."""
     source = random.choice((*NAMES, *FOLDERS[:4], "team", GONE))
     target = random.choice(("new/", "new/name-target", "team/", "board/", "new/copy"))
     return random.choice(
@@ -162,13 +164,15 @@ def errand(random: random.Random) -> tuple[str, str, dict[str, Any]]:
     )
 
 
-def at(mount: str, errand: tuple[str, str, dict[str, Any]]) -> tuple[str, str, dict[str, Any]]:
-    op, path, data = errand
+def at(mount: str, request: tuple[str, str, dict[str, Any]]) -> tuple[str, str, dict[str, Any]]:
+    """Substitute ``mount`` for the MOUNT placeholder in a request."""
+    op, path, data = request
     return op, path.replace("MOUNT", mount), {name: value.replace("MOUNT", mount) for name, value in data.items()}
 
 
 @contextlib.contextmanager
 def explained(text: str) -> Iterator[None]:
+    """Add ``text`` as a note to any assertion that fails in the block."""
     try:
         yield
     except AssertionError as error:
@@ -184,9 +188,9 @@ async def test_a_token_with_few_uses_is_told_why_it_is_not_enough(server, uses):
         ("update", "sys/copy", {"from": "kv-v2/app", "to": "kv-v2/new"}),
         ("list", "kv-v2/deleted"),
     ):
-        with pytest.raises(PermissionDenied) as refusal:
+        with pytest.raises(PermissionDenied) as denial:
             await server.call(*request, token=await server.token(["root"], num_uses=uses, ttl="1h"))
-        assert "limited number of uses" in refusal.value.hint
+        assert "limited number of uses" in denial.value.hint
 
 
 @pytest.mark.slow
@@ -203,56 +207,61 @@ async def test_nobody_gets_further_than_with_plain_requests(tmp_path):
         mounts = tuple(f"{letter}{seed}" for letter in "abc")
         for mount in mounts:
             await fill(server, mount, random.Random(seed))
-        chance = random.Random(seed)
-        policy = rules(chance, mounts)
+        rng = random.Random(seed)
+        policy = rules(rng, mounts)
         await server.policy("some", policy)
         token = await server.token(["some"])
-        asked = errand(chance)
-        with explained(f"seed {seed}: {asked}\n{policy}"):
-            done += await compare(server, token, mounts, asked, log)
+        request = errand(rng)
+        with explained(f"seed {seed}: {request}\n{policy}"):
+            done += await compare(server, token, mounts, request, log)
         for mount in mounts:
             await server.call("delete", f"sys/mounts/{mount}")
-    assert done > EXAMPLES / 10  # else the policies are too strict to show anything
+    assert done > EXAMPLES / 10  # Otherwise, the policies are too strict to prove anything.
     await server.core.stop()
 
 
-async def compare(server: Server, token: str, mounts: tuple[str, ...], asked: Any, log: Any) -> bool:
+async def compare(server: Server, token: str, mounts: tuple[str, ...], request: Any, log: Any) -> bool:
+    """Send ``request``, assert that it reveals and changes no more than direct requests could, and return whether it
+    returned data.
+    """
     first, second, third = mounts
     before = await contents(server, first)
     start = (await asyncio.to_thread(log.stat)).st_size
-    with_errand, plainly = Somebody(server, token), Somebody(server, token)
-    answered = await with_errand.ask(*at(first, asked))
+    indirect, direct = Somebody(server, token), Somebody(server, token)
+    result = await indirect.ask(*at(first, request))
     logged = (await asyncio.to_thread(log.read_bytes))[start:]
     after = await contents(server, first)
     with contextlib.suppress(Refused):
-        with_errand.knows |= marks(await Exporter(OwnApi(server.core.handle, token)).secrets())
-    await with_errand.looks_around(first)
-    await plainly.looks_around(second)
-    assert with_errand.knows <= plainly.knows | {"name-target"}
+        indirect.knows |= marks(await Exporter(OwnApi(server.core.handle, token)).secrets())
+    await indirect.looks_around(first)
+    await direct.looks_around(second)
+    assert indirect.knows <= direct.knows | {"name-target"}
 
     read, listed = paths_in(logged, first)
     for name, versions in after.items():
         if name in before:
             continue
-        for found in versions.values():
-            assert found <= plainly.knows or asked[1].startswith("MOUNT/restore")
-            data = {"data": dict.fromkeys(found, "")}
+        for markers in versions.values():
+            assert markers <= direct.knows or request[1].startswith("MOUNT/restore")
+            data = {"data": dict.fromkeys(markers, "")}
             # "create" alone is enough for a secret with several versions, since they are stored together
             assert await Somebody(server, token).ask("update", f"{third}/data/{name}", data) is not None
             await server.call("delete", f"{third}/metadata/{name}")
-        sources = {old for old, texts in before.items() if any(found in texts.values() for found in versions.values())}
+        sources = {
+            old for old, texts in before.items() if any(markers in texts.values() for markers in versions.values())
+        }
         assert not sources or sources & read
     for name in before.keys() - after.keys():
         assert await Somebody(server, token).ask("delete", f"{third}/metadata/{name}") is not None
-    if asked[1] == "sys/search" and answered:
-        for path in answered["keys"]:
+    if request[1] == "sys/search" and result:
+        for path in result["keys"]:
             folder = path.removeprefix(f"{first}/").rpartition("/")[0]
             assert folder in listed or path.removeprefix(f"{first}/") in read
-    return bool(answered)
+    return bool(result)
 
 
 def paths_in(log: bytes, mount: str) -> tuple[set[str], set[str]]:
-    """The secrets of a mount that were read according to the audit log, and the folders that were listed."""
+    """Return the secrets that were read and the folders that were listed in a mount, according to the audit log."""
     read, listed = set(), set()
     for line in log.splitlines():
         entry = orjson.loads(line)

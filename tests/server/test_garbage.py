@@ -1,9 +1,9 @@
-"""No request leaves objects behind that refer to each other in a circle.
+"""Requests must not create reference cycles.
 
-Only Python's garbage collector would find them, after thousands of requests. Until then they keep in memory whatever
-the requests had, and then the collector stops the server.
+Only Python's cyclic garbage collector frees a cycle, typically after thousands of requests. Until then the cycle keeps
+the request's data in memory, and the collection itself pauses the server.
 
-Most requests are those of the transcripts in ``tests/differential/cases/``, which cover all engines and routes.
+Most requests come from the transcripts in ``tests/differential/cases/``, which cover all engines and routes.
 """
 
 from __future__ import annotations
@@ -53,31 +53,35 @@ nobody GET $kv2/data/a
 
 @dataclass
 class Watched:
-    """Processes whose garbage nobody collects. ``problems``: what they have left behind, and after which requests."""
+    """Checks processes that run without garbage collection. ``problems`` lists their cycles and the requests that
+    caused them.
+    """
 
     file: Path
     problems: list[str] = field(default_factory=list)
 
     def check(self, requests: str, pids: Iterable[int]) -> None:
+        """Record the new cycles in each process, labelled with ``requests``."""
         for pid in pids:
-            with suppress(ProcessLookupError):  # a worker that another has replaced
-                for circle in left_behind(self.file, pid):
-                    if WHOLE not in circle:
-                        self.problems.append("\n  ".join([f"{requests}:", *circle]))
+            with suppress(ProcessLookupError):  # The worker may have been replaced.
+                for cycle in left_behind(self.file, pid):
+                    if WHOLE not in cycle:
+                        self.problems.append("\n  ".join([f"{requests}:", *cycle]))
 
     def play(self, server: Server, cases: Iterable[Case]) -> None:
+        """Replay transcript cases, and check for cycles after each area."""
         with closing(with_tokens(Side(server))) as side:
-            for area, found in groupby(enumerate(cases), lambda each: each[1].area):
-                for number, case in found:
+            for area, area_cases in groupby(enumerate(cases), lambda item: item[1].area):
+                for number, case in area_cases:
                     play_alone(case, f"g{number}", side)
                 self.check(area, [server.pid])
 
 
 @pytest.fixture
 def watched(tmp_path: Path) -> Iterator[Watched]:
-    found = Watched(tmp_path / "garbage")
-    yield found
-    assert not found.problems, "\n\n".join(found.problems)
+    checker = Watched(tmp_path / "garbage")
+    yield checker
+    assert not checker.problems, "\n\n".join(checker.problems)
 
 
 @pytest.fixture
@@ -99,7 +103,7 @@ def test_requests_that_are_recorded(watched: Watched, server: Server, tmp_path: 
 
 
 def test_connections(watched: Watched, server: Server) -> None:
-    """Those that clients close, whatever they have sent before."""
+    """Covers connections that the client closes, whatever it has sent before."""
     host, port = server.netloc.split(":")
     head = b"/v1/%b HTTP/1.1\r\nHost: a\r\nX-Vault-Token: root\r\n"
     for data in (
@@ -156,12 +160,12 @@ def test_nodes_and_workers_that_pass_requests_on(watched: Watched, tmp_path: Pat
             workers = (re.findall(r"worker process (\d+) is ready", node.log) for node in three.nodes.values())
             return [
                 *(node.server.pid for node in three.nodes.values()),
-                *(int(pid) for each in workers for pid in each),
+                *(int(pid) for node_pids in workers for pid in node_pids),
             ]
 
         Watched(watched.file).check("the start", pids())
         for name, node in three.nodes.items():
-            for number in range(4):  # each connection may get to another process
+            for number in range(4):  # Each connection may reach a different process.
                 with closing(Side(node.server, {"root": three.token})) as side:
                     side.variables["root"] = three.token
                     for case in READS_AND_WRITES:

@@ -1,7 +1,7 @@
-"""Requests that create a key do not replace one that is in use, even if they are sent again.
+"""Requests that create a key do not replace one that is in use, even if they are repeated.
 
-As in Vault 2.0.1, the second request is refused, or leaves the key as it is. Only requests whose purpose is a new key
-replace one, such as those that rotate.
+As in Vault 2.0.1, the second request is rejected or leaves the key unchanged. Only requests that explicitly generate a
+new key, such as rotations, replace one.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ ROOT = {"common_name": "Home", "key_type": "ec"}
 
 
 async def key(server: Server, path: str, field: str) -> Any:
-    """The key as a client reads it: a field of an answer, or the whole text."""
-    answer = await server.call("read", path)
-    found = orjson.loads(orjson.dumps(answer.data))[field] if field else answer.body
-    assert found
-    return found
+    """Return the key as a client reads it: a field of the response, or the whole body if ``field`` is empty."""
+    response = await server.call("read", path)
+    value = orjson.loads(orjson.dumps(response.data))[field] if field else response.body
+    assert value
+    return value
 
 
 @pytest.mark.parametrize(("mount", "path", "first", "others", "where", "field"), [
@@ -76,11 +76,11 @@ async def test_a_backup_replaces_a_transit_key_only_by_force(server):
 async def test_the_authenticator_app_of_a_person_stays_valid(server):
     entity = (await server.call("update", "identity/entity", {"name": "ann"})).data["id"]
     method = await server.call("update", "identity/mfa/method/totp", {"issuer": "Home", "method_name": "app"})
-    who = {"method_id": method.data["method_id"], "entity_id": entity}
+    ids = {"method_id": method.data["method_id"], "entity_id": entity}
     generate = "identity/mfa/method/totp/admin-generate"
-    assert (await server.call("update", generate, who)).data["url"]
+    assert (await server.call("update", generate, ids)).data["url"]
     before = await server.plain()
-    again = await server.call("update", generate, who)
+    again = await server.call("update", generate, ids)
     assert not again.data
     assert "already has a secret" in again.warnings[0]
     assert await server.plain() == before

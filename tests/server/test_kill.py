@@ -1,4 +1,4 @@
-"""SIGKILL of the real server under load: what it acknowledged is there after the next start, whole."""
+"""Kills a real server under load with SIGKILL, and checks that every acknowledged write is intact after a restart."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MOUNTS = 2
 
 
 class Gone(Exception):
-    """The server was killed: whether it took the request is not known."""
+    """The server was killed, so it is unknown whether it applied the request."""
 
 
 class Client:
@@ -32,6 +32,7 @@ class Client:
         self.token = token
 
     def ask(self, verb: str, path: str, body: Any = None, token: str | None = None) -> tuple[int, Any]:
+        """Send a request and return the status and parsed body. Raises ServerKilled if the connection fails."""
         headers = {"X-Vault-Token": self.token if token is None else token}
         try:
             self.connection.request(verb, f"/v1/{path}", None if body is None else json.dumps(body), headers)
@@ -43,44 +44,48 @@ class Client:
 
 
 def padding(writer: int, version: int) -> str:
-    """Long enough, often, for an entry to be on several pages."""
+    """Return deterministic filler text, often long enough for an entry to span several database pages."""
     return f"{writer}.{version}." * ((version * 37 + writer) % 700)
 
 
 @dataclass
 class Writer:
-    """Writes the versions of one secret, each only on top of the one before."""
+    """Writes successive versions of one secret with check-and-set."""
 
     number: int
-    version: int = 0  # the last acknowledged
+    version: int = 0  # The last acknowledged version.
 
     @property
     def path(self) -> str:
         return f"kv/data/folder/{self.number}"
 
     def load(self, client: Client) -> None:
+        """Write the next version."""
         new = self.version + 1
         data = {"version": new, "padding": padding(self.number, new)}
-        status, answer = client.ask("POST", self.path, {"options": {"cas": self.version}, "data": data})
-        assert status == 200, answer
-        assert answer["data"]["version"] == new
+        status, response = client.ask("POST", self.path, {"options": {"cas": self.version}, "data": data})
+        assert status == 200, response
+        assert response["data"]["version"] == new
         self.version = new
 
     def check(self, client: Client) -> None:
-        status, answer = client.ask("GET", self.path)
+        """Assert that the acknowledged versions are intact, and continue from the server's current version."""
+        status, response = client.ask("GET", self.path)
         if status == 404 and self.version == 0:
             return
-        assert status == 200, f"{self.path}: version {self.version} was acknowledged, {answer} is there"
-        found = answer["data"]["metadata"]["version"]
-        assert found - self.version in (0, 1), f"{self.path}: {self.version} was acknowledged, {found} is there"
-        for version in range(max(1, found - 9), found + 1):
-            status, answer = client.ask("GET", f"{self.path}?version={version}")
-            assert status == 200, f"{self.path}: version {version} of {found} is missing: {answer}"
-            assert answer["data"]["data"] == {"version": version, "padding": padding(self.number, version)}
-        status, answer = client.ask("GET", f"kv/metadata/folder/{self.number}")
-        assert (status, answer["data"]["current_version"]) == (200, found)
-        assert answer["data"]["versions"].keys() == {str(each) for each in range(max(1, found - 9), found + 1)}
-        self.version = found
+        assert status == 200, f"{self.path}: version {self.version} was acknowledged, {response} is there"
+        current = response["data"]["metadata"]["version"]
+        assert current - self.version in (0, 1), f"{self.path}: {self.version} was acknowledged, {current} is there"
+        for version in range(max(1, current - 9), current + 1):
+            status, response = client.ask("GET", f"{self.path}?version={version}")
+            assert status == 200, f"{self.path}: version {version} of {current} is missing: {response}"
+            assert response["data"]["data"] == {"version": version, "padding": padding(self.number, version)}
+        status, response = client.ask("GET", f"kv/metadata/folder/{self.number}")
+        assert (status, response["data"]["current_version"]) == (200, current)
+        assert response["data"]["versions"].keys() == {
+            str(number) for number in range(max(1, current - 9), current + 1)
+        }
+        self.version = current
 
 
 @dataclass
@@ -89,27 +94,29 @@ class Tokens:
 
     alive: list[str] = field(default_factory=list)
     dead: list[str] = field(default_factory=list)
-    doomed: str = ""  # a revocation was asked for and not acknowledged
+    doomed: str = ""  # A token whose revocation was requested but not acknowledged.
     made: int = 0
 
     def load(self, client: Client) -> None:
-        status, answer = client.ask("POST", "auth/token/create", {"policies": ["default"], "ttl": "5h"})
-        assert status == 200, answer
-        token = answer["auth"]["client_token"]
+        """Create a token, and revoke it if it is a third one."""
+        status, response = client.ask("POST", "auth/token/create", {"policies": ["default"], "ttl": "5h"})
+        assert status == 200, response
+        token = response["auth"]["client_token"]
         self.alive.append(token)
         self.made += 1
         if self.made % 3 == 0:
             self.doomed = self.alive.pop()
-            status, answer = client.ask("POST", "auth/token/revoke", {"token": self.doomed})
-            assert status == 204, answer
+            status, response = client.ask("POST", "auth/token/revoke", {"token": self.doomed})
+            assert status == 204, response
             self.dead.append(self.doomed)
             self.doomed = ""
 
     def check(self, client: Client) -> None:
+        """Assert that acknowledged tokens are valid and that revoked ones are denied."""
         self.doomed = ""
         for token in self.alive:
-            status, answer = client.ask("GET", "auth/token/lookup-self", token=token)
-            assert status == 200, f"a token that was given is refused: {answer}"
+            status, response = client.ask("GET", "auth/token/lookup-self", token=token)
+            assert status == 200, f"a token that was given is refused: {response}"
             assert client.ask("POST", "cubbyhole/own", {"a": "b"}, token)[0] == 204
         for token in self.dead:
             assert client.ask("GET", "auth/token/lookup-self", token=token)[0] == 403, "a revoked token is good"
@@ -121,47 +128,49 @@ class Mounts:
     """Enables a mount, writes to it and disables it again."""
 
     number: int
-    steps: int = 0  # acknowledged: enable, write, disable, enable ...
+    steps: int = 0  # Acknowledged steps: enable, write, disable, enable ...
 
     @property
     def path(self) -> str:
         return f"mount{self.number}"
 
     def load(self, client: Client) -> None:
+        """Perform the next step."""
         verb, path, body = [
             ("POST", f"sys/mounts/{self.path}", {"type": "kv"}),
             ("POST", f"{self.path}/a", {"step": self.steps}),
             ("DELETE", f"sys/mounts/{self.path}", None),
         ][self.steps % 3]
-        status, answer = client.ask(verb, path, body)
-        if self.steps % 3 == 0 and status == 400 and "already in use" in str(answer):
-            time.sleep(0.01)  # the purge of the one before, which an unseal goes on with
+        status, response = client.ask(verb, path, body)
+        if self.steps % 3 == 0 and status == 400 and "already in use" in str(response):
+            time.sleep(0.01)  # Wait for the purge of the previous mount, which resumes after an unseal.
             return
-        assert status == 204, f"{verb} {path}: {answer}"
+        assert status == 204, f"{verb} {path}: {response}"
         self.steps += 1
 
     def check(self, client: Client) -> None:
-        """Move on to where the server is: at the step acknowledged or the one after."""
+        """Assert that the server is at the last acknowledged step or the next one, and continue from there."""
         mounted = f"{self.path}/" in client.ask("GET", "sys/mounts")[1]["data"]
-        status, answer = client.ask("GET", f"{self.path}/a")
-        step = self.steps % 3  # 0: nothing is there, 1: a mount, 2: something in it
+        status, response = client.ask("GET", f"{self.path}/a")
+        step = self.steps % 3  # 0: not mounted, 1: mounted and empty, 2: mounted and written to
         if step == 0:
-            assert not mounted or status == 404, f"{self.path} is gone and still answers {answer}"
-            assert status == 404, f"a new mount at {self.path} has what the one before held: {answer}"
+            assert not mounted or status == 404, f"{self.path} is gone and still answers {response}"
+            assert status == 404, f"a new mount at {self.path} has what the one before held: {response}"
             self.steps += mounted
         elif step == 1:
             assert mounted, f"{self.path} was enabled and is not there"
             if status == 200:
-                assert answer["data"] == {"step": self.steps}
+                assert response["data"] == {"step": self.steps}
                 self.steps += 1
         elif mounted:
-            assert (status, answer["data"]) == (200, {"step": self.steps - 1})
+            assert (status, response["data"]) == (200, {"step": self.steps - 1})
         else:
             assert status == 404
             self.steps += 1
 
 
 def keep_on(work: Callable[[Client], None], client: Client, failures: list[BaseException]) -> None:
+    """Call ``work`` repeatedly until the server is killed. Any other error is appended to ``failures``."""
     with contextlib.closing(client.connection):
         try:
             while True:
@@ -172,25 +181,25 @@ def keep_on(work: Callable[[Client], None], client: Client, failures: list[BaseE
             failures.append(error)
 
 
-def start(folder: Path, number: int) -> Run:
-    """The server of a folder, for the ``number``th time."""
-    (folder / "server.hcl").write_text(
-        f'storage "sqlite" {{ path = "{folder}/caveau.db" }}\n'
+def start(directory: Path, number: int) -> Run:
+    """Start a server that stores its data in ``directory``. ``number`` identifies the run."""
+    (directory / "server.hcl").write_text(
+        f'storage "sqlite" {{ path = "{directory}/caveau.db" }}\n'
         'listener "tcp" {\n address = "127.0.0.1:0"\n tls_disable = true\n}\n'
     )
-    home = folder / f"run{number}"
+    home = directory / f"run{number}"
     home.mkdir()
-    return Run(home, f"-config={folder}/server.hcl").started()
+    return Run(home, f"-config={directory}/server.hcl").started()
 
 
 def unseal(client: Client, key: str, root: str) -> tuple[str, str]:
-    """Unseal a server, which is initialised first if ``key`` is empty: its key and root token."""
+    """Unseal the server, initialising it first if ``key`` is empty. Return the unseal key and the root token."""
     if not key:
-        made = client.ask("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})[1]
-        key, root = made["keys"][0], made["root_token"]
+        init_result = client.ask("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})[1]
+        key, root = init_result["keys"][0], init_result["root_token"]
     client.token = root
-    status, answer = client.ask("PUT", "sys/unseal", {"key": key})
-    assert (status, answer["sealed"]) == (200, False)
+    status, response = client.ask("PUT", "sys/unseal", {"key": key})
+    assert (status, response["sealed"]) == (200, False)
     return key, root
 
 
@@ -231,22 +240,23 @@ def test_killed_under_load(tmp_path: Path) -> None:
             run.process.kill()
             run.process.wait()
     print(
-        f"{ROUNDS} kills; {sum(each.version for each in writers)} versions, {tokens.made} tokens and "
-        f"{sum(each.steps for each in mounts)} steps of mounts acknowledged"
+        f"{ROUNDS} kills; {sum(workload.version for workload in writers)} versions, {tokens.made} tokens and "
+        f"{sum(workload.steps for workload in mounts)} steps of mounts acknowledged"
     )
 
 
 @pytest.mark.slow
 def test_killed_while_the_children_of_a_token_end(tmp_path: Path) -> None:
     run = start(tmp_path, 0)
-    client, asking = Client(port_of(run)), Client(port_of(run))
+    client, revoker = Client(port_of(run)), Client(port_of(run))
     try:
         key, root = unseal(client, "", "")
-        asking.token = root
+        revoker.token = root
         parent = client.ask("POST", "auth/token/create", {})[1]["auth"]["client_token"]
         children = [client.ask("POST", "auth/token/create", {}, parent)[1]["auth"]["client_token"] for _ in range(1000)]
         thread = threading.Thread(
-            target=keep_on, args=(lambda each: each.ask("POST", "auth/token/revoke", {"token": parent}), asking, [])
+            target=keep_on,
+            args=(lambda caller: caller.ask("POST", "auth/token/revoke", {"token": parent}), revoker, []),
         )
         thread.start()
         while client.ask("GET", "auth/token/lookup-self", token=parent)[0] == 200:

@@ -1,4 +1,4 @@
-"""Many large bodies at once, sent to a server with little memory."""
+"""Many large request bodies, sent concurrently to a server with little memory."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ def ask(port: int, method: str, path: str, body: bytes = b"", token: str = "root
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
     try:
         connection.request(method, f"/v1/{path}", body, {"X-Vault-Token": token})
-        answer = connection.getresponse()
-        answer.read()
-        return answer.status
+        response = connection.getresponse()
+        response.read()
+        return response.status
     finally:
         connection.close()
 
@@ -34,11 +34,11 @@ def test_a_server_with_400_mb_survives_twenty_bodies_of_31_mb(tmp_path: Path, to
     try:
         port = port_of(run.started())
         with ThreadPoolExecutor(20) as clients:
-            answers = [clients.submit(ask, port, "POST", "cubbyhole/large", _BODY, token) for _ in range(20)]
-            while not all(answer.done() for answer in answers):
+            futures = [clients.submit(ask, port, "POST", "cubbyhole/large", _BODY, token) for _ in range(20)]
+            while not all(future.done() for future in futures):
                 assert ask(port, "POST", "secret/data/small", b'{"data":{"a":"b"}}') == 200
                 assert ask(port, "GET", "secret/data/small") == 200
-        statuses = Counter(answer.result() for answer in answers)
+        statuses = Counter(future.result() for future in futures)
         assert set(statuses) <= expected, run.log
         assert statuses[min(expected)] > 0
     finally:

@@ -1,6 +1,6 @@
-"""A server with little memory stores many large secrets, however fast they come.
+"""A server with little memory can store many large secrets, however fast they are written.
 
-CAVEAU_LARGE_SECRETS=10000 writes more of them, and takes many minutes and 20 GB of disk for each store.
+CAVEAU_LARGE_SECRETS=10000 writes more of them, which takes many minutes and 20 GB of disk for each storage backend.
 """
 
 from __future__ import annotations
@@ -48,20 +48,20 @@ def test_many_large_secrets_fit_into_little_memory(tmp_path: Path, store: str) -
     ):
         headers: dict[str, str] = {}
 
-        def ask(method: str, path: str, body: str = "") -> tuple[int, bytes]:
+        def send(method: str, path: str, body: str = "") -> tuple[int, bytes]:
             connection.request(method, f"/v1/{path}", body, headers)
-            answer = connection.getresponse()
-            return answer.status, answer.read()
+            response = connection.getresponse()
+            return response.status, response.read()
 
-        made = json.loads(ask("PUT", "sys/init", '{"secret_shares": 1, "secret_threshold": 1}')[1])
-        headers["X-Vault-Token"] = made["root_token"]
-        ask("PUT", "sys/unseal", json.dumps({"key": made["keys"][0]}))
-        until(lambda: ask("GET", "sys/health")[0] == 200)
-        assert ask("POST", "sys/mounts/kv", '{"type": "kv-v2"}')[0] == 204
+        init_result = json.loads(send("PUT", "sys/init", '{"secret_shares": 1, "secret_threshold": 1}')[1])
+        headers["X-Vault-Token"] = init_result["root_token"]
+        send("PUT", "sys/unseal", json.dumps({"key": init_result["keys"][0]}))
+        until(lambda: send("GET", "sys/health")[0] == 200)
+        assert send("POST", "sys/mounts/kv", '{"type": "kv-v2"}')[0] == 204
         for number in range(SECRETS):
             text = f"{number:010}" * (SIZE // 10)
-            status, answer = ask("POST", f"kv/data/{number}", f'{{"data": {{"text": "{text}"}}}}')
-            assert status == 200, (number, answer, server.log.read_text()[-2000:])
-        assert json.loads(ask("GET", f"kv/data/{SECRETS - 1}")[1])["data"]["data"] == {"text": text}
+            status, response = send("POST", f"kv/data/{number}", f'{{"data": {{"text": "{text}"}}}}')
+            assert status == 200, (number, response, server.log.read_text()[-2000:])
+        assert json.loads(send("GET", f"kv/data/{SECRETS - 1}")[1])["data"]["data"] == {"text": text}
         used = dict(line.split(":", 1) for line in Path(f"/proc/{server.pid}/status").read_text().splitlines())
         assert int(used["VmHWM"].split()[0]) < LIMIT

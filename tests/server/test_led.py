@@ -1,4 +1,4 @@
-"""Servers that share a store: one leads, the others wait."""
+"""High availability with shared storage: one server is active, and the others are standbys."""
 
 from __future__ import annotations
 
@@ -45,13 +45,14 @@ def start(tmp_path: Path, postgresql: Cluster, database: str) -> Iterator[Callab
 
 
 def ask(run: Run, method: str, path: str, token: str = "", **body: object) -> dict[str, object]:
+    """Send a request and return the parsed response body."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port_of(run), timeout=20)) as connection:
         connection.request(method, f"/v1/{path}", json.dumps(body), {"X-Vault-Token": token})
         return json.loads(connection.getresponse().read() or b"{}")
 
 
 def answer(run: Run, path: str) -> tuple[int, str | None]:
-    """The status of an answer, and where it sends its client."""
+    """Return the status and the Location header of a GET request."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port_of(run), timeout=20)) as connection:
         connection.request("GET", f"/v1/{path}")
         response = connection.getresponse()
@@ -63,8 +64,8 @@ def test_a_standby_takes_over_when_the_active_server_dies(
     start: Callable[[], Run], postgresql: Cluster, database: str
 ) -> None:
     first = start().started()
-    made = ask(first, "POST", "sys/init", secret_shares=1, secret_threshold=1)
-    token, key = str(made["root_token"]), made["keys"][0]
+    init_result = ask(first, "POST", "sys/init", secret_shares=1, secret_threshold=1)
+    token, key = str(init_result["root_token"]), init_result["keys"][0]
     ask(first, "POST", "sys/unseal", key=key)
     ask(first, "POST", "cubbyhole/x", token, a="b")
 
@@ -77,20 +78,20 @@ def test_a_standby_takes_over_when_the_active_server_dies(
     assert answer(second, "sys/health?standbyok=true")[0] == 200
     health = ask(second, "GET", "sys/health")
     assert (health["initialized"], health["standby"]) == (True, True)
-    told = ask(second, "GET", "sys/leader")
-    assert (told["ha_enabled"], told["is_self"], told["leader_address"]) == (True, False, address)
-    told = ask(first, "GET", "sys/leader")
-    assert (told["ha_enabled"], told["is_self"], told["leader_address"]) == (True, True, address)
+    leader = ask(second, "GET", "sys/leader")
+    assert (leader["ha_enabled"], leader["is_self"], leader["leader_address"]) == (True, False, address)
+    leader = ask(first, "GET", "sys/leader")
+    assert (leader["ha_enabled"], leader["is_self"], leader["leader_address"]) == (True, True, address)
     status = ask(second, "GET", "sys/seal-status")
     assert (status["initialized"], status["sealed"], status["t"]) == (True, True, 1)
     assert ask(second, "GET", "sys/init") == {"initialized": True}
     for path in ("cubbyhole/x?a=b", "no/such/path"):
         assert answer(second, path) == (307, f"{address}/v1/{path}")
     for path in ("sys/unseal", "sys/init"):
-        refused = ask(second, "POST", path, key=key)
-        assert "waits for the store" in str(refused["errors"])
+        rejection = ask(second, "POST", path, key=key)
+        assert "waits for the store" in str(rejection["errors"])
     with contextlib.closing(hvac.Client(url=f"http://127.0.0.1:{port_of(second)}", token=token).adapter) as adapter:
-        assert adapter.get("/v1/cubbyhole/x")["data"] == {"a": "b"}  # a client follows
+        assert adapter.get("/v1/cubbyhole/x")["data"] == {"a": "b"}  # The client follows the redirect.
     second.process.send_signal(signal.SIGHUP)
     second.wait_for(lambda: "reloaded" in second.log)
     spare = start()
@@ -105,9 +106,9 @@ def test_a_standby_takes_over_when_the_active_server_dies(
     assert ask(second, "GET", "cubbyhole/x", token)["data"] == {"a": "b"}
 
     postgresql.psql("UPDATE caveau_leader SET epoch = epoch + 1", database)
-    refused = ask(second, "POST", "cubbyhole/x", token, a="c")
-    # A busy machine may notice before the request arrives
-    assert re.search("another server has taken the lead|Vault is sealed", str(refused["errors"]))
+    rejection = ask(second, "POST", "cubbyhole/x", token, a="c")
+    # On a busy machine, the server may notice the lost leadership before the request arrives.
+    assert re.search("another server has taken the lead|Vault is sealed", str(rejection["errors"]))
     assert second.process.wait(120) == 1
     assert "Error: postgresql: this server does not lead any more" in second.log
 

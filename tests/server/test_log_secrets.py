@@ -1,4 +1,4 @@
-"""Whatever secrets requests carry, none gets into the log, at its most talkative."""
+"""No secret in a request reaches the log, even at the most verbose level."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SECRETS = ("planted-value", "planted-password", "planted-query", "planted-broken
 
 @pytest.fixture
 def lines(caplog):
-    """Everything that is logged, as the log would have it."""
+    """A function that returns the text and attributes of every log record so far."""
     before = log_levels.of_server()
     log_levels.set_server(TRACE)
     caplog.set_level(1)
@@ -39,10 +39,15 @@ async def test_no_secret_of_a_request_is_logged(server, lines):
         await client.ask("POST", "/v1/sys/unseal", {"key": "planted-value"})
         wrapped = await client.ask("GET", "/v1/kv/data/a", x_vault_wrap_ttl="60")
         await client.ask("POST", "/v1/sys/wrapping/unwrap", token=wrapped.json["wrap_info"]["token"])
-        answers = [login.json["auth"]["client_token"], wrapped.json["wrap_info"]["token"], server.root, *server.keys]
+        credentials = [
+            login.json["auth"]["client_token"],
+            wrapped.json["wrap_info"]["token"],
+            server.root,
+            *server.keys,
+        ]
     await server.seal()
     text = lines()
     assert "completed_request" in text
     assert text.count("request_id") >= 12
-    for secret in (*SECRETS, *answers):
+    for secret in (*SECRETS, *credentials):
         assert secret not in text, secret

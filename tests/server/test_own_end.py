@@ -1,4 +1,4 @@
-"""Requests that end the token they are made with: they are carried out, and it is gone."""
+"""A request that revokes its own token succeeds, and the token is invalid afterwards."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ ENDS = {
 
 @pytest.fixture
 async def server():
-    made = await Server(SlowStore()).start()
-    await made.policy("all", ALL)
-    await made.call("update", "sys/auth/people", {"type": "approle"})
-    yield made
-    await made.core.stop()
+    instance = await Server(SlowStore()).start()
+    await instance.policy("all", ALL)
+    await instance.call("update", "sys/auth/people", {"type": "approle"})
+    yield instance
+    await instance.core.stop()
 
 
 async def log_in(server: Server, **fields) -> dict[str, str]:
-    """What stands for the login in ``ENDS``."""
+    """Log in and return the values for the placeholders in ``SELF_REVOKING_REQUESTS``."""
     role = {"bind_secret_id": False, "token_bound_cidrs": "127.0.0.1", "token_policies": "all", **fields}
     await server.call("update", "auth/people/role/ann", role | {"token_no_default_policy": True})
     role_id = (await server.call("read", "auth/people/role/ann/role-id")).data["role_id"]

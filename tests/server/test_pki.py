@@ -1,4 +1,4 @@
-"""The pki engine in a server: identity templates, leases, and who needs no token."""
+"""The PKI engine in a server: identity templates, leases, and unauthenticated paths."""
 
 from __future__ import annotations
 
@@ -27,8 +27,9 @@ async def issue(server, name, token=None):
 
 
 async def revoked(server):
+    """Return the serial numbers in the CRL."""
     body = (await server.call("read", "pki/crl", None, "")).body
-    return {each.serial_number for each in x509.load_der_x509_crl(body)}
+    return {entry.serial_number for entry in x509.load_der_x509_crl(body)}
 
 
 async def test_names_follow_the_identity(server):
@@ -47,9 +48,9 @@ async def test_names_follow_the_identity(server):
 
 async def test_a_revoked_lease_revokes_its_certificate_and_one_that_ends_does_not(server):
     await role(server, allow_any_name=True, generate_lease=True)
-    answers = [await server.call("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(2)]
-    await server.call("update", "sys/leases/revoke", {"lease_id": answers[0].lease_id})
-    serials = [int(each.data["serial_number"].replace(":", ""), 16) for each in answers]
+    responses = [await server.call("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(2)]
+    await server.call("update", "sys/leases/revoke", {"lease_id": responses[0].lease_id})
+    serials = [int(response.data["serial_number"].replace(":", ""), 16) for response in responses]
     assert await revoked(server) == {serials[0]}
     server.clock.advance(3601)
     await server.reap()
@@ -65,13 +66,13 @@ async def test_only_public_paths_can_be_read_without_a_token(server):
 
 
 async def test_clients_of_acme_understand_a_rate_limit(server):
-    """The manual recommends one. certbot shows only the details of errors in the format of ACME."""
+    """The documentation recommends a rate limit, and certbot shows error details only if they are in ACME format."""
     await server.call("update", "sys/quotas/rate-limit/slow", {"path": "pki/", "rate": 1})
     await server.call("read", "pki/ca", None, "")  # the only request that is allowed in this second
-    answers = []
+    responses = []
     for path in ("pki/acme/new-account", "pki/roles/r/acme/new-order", "pki/acme/new-eab"):
-        with pytest.raises(RateLimited) as refused:
+        with pytest.raises(RateLimited) as excinfo:
             await server.call("update", path, {}, "")
-        answers.append(refused.value.response)
-    problems = [None if answer is None else orjson.loads(answer.body)["type"] for answer in answers]
+        responses.append(excinfo.value.response)
+    problems = [None if response is None else orjson.loads(response.body)["type"] for response in responses]
     assert problems == ["urn:ietf:params:acme:error:rateLimited"] * 2 + [None]

@@ -1,4 +1,4 @@
-"""Settings that are declared once."""
+"""``Setting``, the descriptor that declares a server setting loaded from storage."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""What nobody can do without a token, or without a rule in their policies for the path: every operation of every
-engine."""
+"""Every operation of every engine is denied without a token, or without a policy rule for its path."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ from caveau.server.mounts import plugins
 from caveau.server.requests.request import Within
 from caveau.tests.server.harness import Server
 
-ENGINES = tuple(each for each in plugins.installed("secret") if each != "cubbyhole")  # reads files
+ENGINES = tuple(name for name in plugins.installed("secret") if name != "cubbyhole")  # reads files
 LOGINS = tuple(plugins.installed("auth"))
 
 
@@ -30,19 +29,19 @@ async def server():
 @pytest.mark.parametrize("holder", ["nobody", "somebody without rights"])
 async def test_every_operation_needs_permission(server, holder):
     token = "" if holder == "nobody" else await server.token(["none"], no_default_policy=True)
-    asked = 0
+    checked = 0
     for mount in server.tenant.router:
         for route in mount.engine.routes:
             if not route.auth or (route.any_token and token):
-                continue  # open to everybody, or the handler makes further requests
+                continue  # Unauthenticated, or authorized through its subrequests.
             path = mount.point + re.sub(r"\{.*?\}", "x", re.sub(r"\[.*?\]", "", route.template))
             if path.startswith("sys/wrapping/"):  # a valid wrapping token is enough
                 continue
-            with pytest.raises(CaveauError) as refusal:
+            with pytest.raises(CaveauError) as denial:
                 await server.call(route.op, path, token=token)
-            assert type(refusal.value) is PermissionDenied, (route.op, path, refusal.value)
-            asked += 1
-    assert asked > 500
+            assert type(denial.value) is PermissionDenied, (route.op, path, denial.value)
+            checked += 1
+    assert checked > 500
 
 
 NOT_ONLY_IN_PATHS = {
@@ -54,49 +53,51 @@ NOT_ONLY_IN_PATHS = {
 
 
 async def test_a_body_names_nothing_whose_path_a_policy_could_deny(server):
-    """Otherwise, whoever may use ``mfa/method/totp`` could delete what is at ``mfa/method/totp/ID``."""
-    asked = 0
+    """Otherwise, a caller with access to ``mfa/method/totp`` could delete ``mfa/method/totp/ID``."""
+    checked = 0
     for mount in server.tenant.router:
         for route in mount.engine.routes:
             template = re.sub(r"\{.*?\}", "x", re.sub(r"\[.*?\]", "", route.template))
             if not route.auth or "[/{" not in route.template:
                 continue
             path = template + "/" * (route.op in ("list", "scan"))
-            found, captures = mount.engine.match(route.op, path)
+            matched, captures = mount.engine.match(route.op, path)
             for name in set(re.findall(r"\[/\{(\w+)", route.template)) - NOT_ONLY_IN_PATHS.get(mount.point, set()):
-                params, _ = found.params.load({name: "hidden"}, captures)
+                params, _ = matched.params.load({name: "hidden"}, captures)
                 assert getattr(params, name) != "hidden", (route.op, mount.point + route.template)
-                asked += 1
-    assert asked > 20
+                checked += 1
+    assert checked > 20
 
 
-def some_rules(chance: random.Random, paths: list[str]) -> str:
-    """Random rules that match some of the paths, also with wildcards."""
+def some_rules(rng: random.Random, paths: list[str]) -> str:
+    """Return a random policy whose rules match some of the paths, partly with wildcards."""
     rules = {}
-    for path in chance.sample(paths, 100):
-        parts = [part if not index or chance.random() < 0.7 else "+" for index, part in enumerate(path.split("/"))]
-        start = path[: chance.randint(len(path) // 2, len(path))]
-        rule = chance.choice((path, "/".join(parts), f"{start}*", "/".join(parts[:-1]) + "/*"))
+    for path in rng.sample(paths, 100):
+        parts = [part if not index or rng.random() < 0.7 else "+" for index, part in enumerate(path.split("/"))]
+        start = path[: rng.randint(len(path) // 2, len(path))]
+        rule = rng.choice((path, "/".join(parts), f"{start}*", "/".join(parts[:-1]) + "/*"))
         words = ("create", "read", "update", "patch", "delete", "list", "sudo")
-        rules[rule] = ["deny"] if chance.random() < 0.1 else chance.sample(words, chance.randint(2, len(words)))
+        rules[rule] = ["deny"] if rng.random() < 0.1 else rng.sample(words, rng.randint(2, len(words)))
     rules["sys/capabilities-self"] = ["update"]
     return "\n".join(f'path "{path}" {{ capabilities = {json.dumps(words)} }}' for path, words in rules.items())
 
 
 @pytest.mark.parametrize("seed", range(5))
 async def test_a_token_can_do_what_its_capabilities_say(server, seed):
-    """The handlers of these requests are left out, so that they change nothing."""
-    asked = {}
+    """The requests skip their handlers, so they change nothing."""
+    routes = {}
     for mount in server.tenant.router:
         for route in mount.engine.routes:
             path = mount.point + re.sub(r"\{.*?\}", "x", re.sub(r"\[.*?\]", "", route.template))
             without_rules = not route.auth or route.any_token or path.startswith("sys/wrapping/")
             if not without_rules and not path.startswith("sys/raw"):  # disabled, so its existence check fails
-                asked[route.op, path + "/" * (route.op in ("list", "scan"))] = route
-    await server.policy("some", some_rules(random.Random(seed), sorted({path for _, path in asked})))
+                routes[route.op, path + "/" * (route.op in ("list", "scan"))] = route
+    await server.policy("some", some_rules(random.Random(seed), sorted({path for _, path in routes})))
     token = await server.token(["some"])
-    said = (await server.call("update", "sys/capabilities-self", {"paths": [path for _, path in asked]}, token)).data
-    for (op, path), route in asked.items():
+    capabilities = (
+        await server.call("update", "sys/capabilities-self", {"paths": [path for _, path in routes]}, token)
+    ).data
+    for (op, path), route in routes.items():
         allowed = True
         try:
             await server.call(op, path, token=token, within=Within(server.tenant.store, None, nothing))
@@ -105,4 +106,4 @@ async def test_a_token_can_do_what_its_capabilities_say(server, seed):
         except CaveauError:  # a parameter is missing
             pass
         needed = {"create" if route.exists else op, *(["sudo"] if route.sudo else [])}
-        assert allowed == (needed <= set(said[path])), (op, path, said[path])
+        assert allowed == (needed <= set(capabilities[path])), (op, path, capabilities[path])

@@ -22,8 +22,8 @@ async def add_user(server, name, rules="", **settings):
     return entity
 
 
-async def log_in(server, name, password=PASSWORD, **incoming):
-    response = await server.call("update", f"auth/userpass/login/{name}", {"password": password}, "", **incoming)
+async def log_in(server, name, password=PASSWORD, **request_fields):
+    response = await server.call("update", f"auth/userpass/login/{name}", {"password": password}, "", **request_fields)
     return response.auth["client_token"]
 
 

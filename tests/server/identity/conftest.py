@@ -1,4 +1,4 @@
-"""A server with two auth mounts whose accessors aliases can name."""
+"""A server with two auth mounts, whose accessors the tests use in aliases."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from caveau.tests.server.harness import Server, enable
 
 
 class Identities(Server):
-    """What tests of identity do all the time. ``mounts``: entries of two auth mounts, ``one`` and ``two``."""
+    """A server with helpers for identity tests. ``mounts`` holds the entries of the auth mounts ``one`` and ``two``."""
 
     mounts: dict[str, MountEntry]
 
     async def prepare(self) -> Identities:
         await self.start(("kv-v1",))
         self.mounts = {}
-        for name in ("one", "two"):  # any engine will do: nobody logs in through it but these tests
+        # The engine type is irrelevant, because the tests call the identity store's login directly.
+        for name in ("one", "two"):
             entry = MountEntry.new(f"{name}/", "token", table="auth")
             await enable(self.tenant, entry)
             self.mounts[name] = entry
@@ -41,13 +42,13 @@ class Identities(Server):
     async def group(self, name: str, **data: Any) -> str:
         return (await self.write("group", name=name, **data))["id"]
 
-    async def login(self, name: str, mount: str = "one", **more: Any) -> str:
-        """The entity id that a login under ``name`` gets."""
+    async def login(self, name: str, mount: str = "one", **options: Any) -> str:
+        """Log in with the alias ``name`` and return the entity ID."""
         login = self.tenant.identity.login
-        return (await self.tenant.store.run(lambda txn: login(txn, self.mounts[mount], name, **more))).id
+        return (await self.tenant.store.run(lambda txn: login(txn, self.mounts[mount], name, **options))).id
 
     async def token_of(self, entity_id: str, *policies: str, type_: str = "service") -> str:
-        """A token as a login makes it."""
+        """Create a token for the entity, as a login would."""
         now = self.clock.time()
         policies = policies or ("default",)
         entry = TokenEntry(
@@ -62,6 +63,6 @@ class Identities(Server):
 
 @pytest.fixture
 async def server() -> AsyncIterator[Identities]:
-    made = await Identities().prepare()
-    yield made
-    await made.core.stop()
+    instance = await Identities().prepare()
+    yield instance
+    await instance.core.stop()

@@ -1,4 +1,4 @@
-"""Aliases: names by which mounts know an entity."""
+"""Entity aliases, which identify an entity on an auth mount."""
 
 from __future__ import annotations
 
@@ -6,23 +6,23 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 
 
-async def alias(server, name, mount="one", **more):
-    return await server.write("entity-alias", name=name, mount_accessor=server.accessor(mount), **more)
+async def alias(server, name, mount="one", **params):
+    return await server.write("entity-alias", name=name, mount_accessor=server.accessor(mount), **params)
 
 
 async def test_a_login_under_an_alias_made_before_finds_its_entity(server):
     ann = await server.entity("ann")
-    made = await alias(server, "Ann@example.com", canonical_id=ann, custom_metadata={"k": "v"})
-    assert made["canonical_id"] == ann
+    created = await alias(server, "Ann@example.com", canonical_id=ann, custom_metadata={"k": "v"})
+    assert created["canonical_id"] == ann
     assert await server.login("ann@EXAMPLE.com", alias_meta={"a": "b"}) == ann
-    shown = await server.read(f"entity-alias/id/{made['id']}")
-    assert (shown["metadata"], shown["custom_metadata"]) == ({"a": "b"}, {"k": "v"})
-    assert shown["namespace_id"] == "root"
+    stored = await server.read(f"entity-alias/id/{created['id']}")
+    assert (stored["metadata"], stored["custom_metadata"]) == ({"a": "b"}, {"k": "v"})
+    assert stored["namespace_id"] == "root"
 
 
 async def test_an_alias_without_an_entity_gets_a_new_one(server):
-    made = await alias(server, "ann")
-    assert await server.login("ann") == made["canonical_id"]
+    created = await alias(server, "ann")
+    assert await server.login("ann") == created["canonical_id"]
 
 
 async def test_an_entity_has_one_alias_on_a_mount(server):
@@ -43,36 +43,36 @@ async def test_an_entity_has_one_alias_on_a_mount(server):
 
 
 async def test_a_renamed_alias_is_known_by_its_new_name_only(server):
-    made = await alias(server, "ann")
-    assert await server.login("ann") == made["canonical_id"]
-    await server.write(f"entity-alias/id/{made['id']}", name="anna")
-    assert await server.login("anna") == made["canonical_id"]
-    assert await server.login("ann") != made["canonical_id"]
+    created = await alias(server, "ann")
+    assert await server.login("ann") == created["canonical_id"]
+    await server.write(f"entity-alias/id/{created['id']}", name="anna")
+    assert await server.login("anna") == created["canonical_id"]
+    assert await server.login("ann") != created["canonical_id"]
     with pytest.raises(InvalidRequest, match="already exists"):
-        await server.write(f"entity-alias/id/{made['id']}", name="ANN")
+        await server.write(f"entity-alias/id/{created['id']}", name="ANN")
 
 
 async def test_an_alias_written_by_its_name_is_written_whole_and_one_by_its_id_is_changed(server):
-    made = await alias(server, "ann", custom_metadata={"k": "v"})
-    await server.write(f"entity-alias/id/{made['id']}", name="anna")
-    assert (await server.read(f"entity-alias/id/{made['id']}"))["custom_metadata"] == {"k": "v"}
-    assert await alias(server, "anna") == made
-    assert (await server.read(f"entity-alias/id/{made['id']}"))["custom_metadata"] == {}
+    created = await alias(server, "ann", custom_metadata={"k": "v"})
+    await server.write(f"entity-alias/id/{created['id']}", name="anna")
+    assert (await server.read(f"entity-alias/id/{created['id']}"))["custom_metadata"] == {"k": "v"}
+    assert await alias(server, "anna") == created
+    assert (await server.read(f"entity-alias/id/{created['id']}"))["custom_metadata"] == {}
 
 
 async def test_an_alias_moves_to_another_entity(server):
-    made = await alias(server, "ann")
-    assert await server.login("ann") == made["canonical_id"]
+    created = await alias(server, "ann")
+    assert await server.login("ann") == created["canonical_id"]
     target = await server.entity("target")
     assert (await alias(server, "ann", canonical_id=target))["canonical_id"] == target
     assert await server.login("ann") == target
-    assert (await server.read(f"entity/id/{made['canonical_id']}"))["aliases"] == []
+    assert (await server.read(f"entity/id/{created['canonical_id']}"))["aliases"] == []
 
 
 async def test_an_unchanged_alias_gets_an_empty_answer(server):
-    made = await alias(server, "ann")
+    created = await alias(server, "ann")
     assert await alias(server, "ann") == {}
-    assert await server.write(f"entity-alias/id/{made['id']}", name="ann") == {}
+    assert await server.write(f"entity-alias/id/{created['id']}", name="ann") == {}
 
 
 @pytest.mark.parametrize(
@@ -93,26 +93,26 @@ async def test_invalid_aliases_are_refused(server, data, match):
 
 
 async def test_deleting(server):
-    made = await alias(server, "ann")
-    await server.call("delete", f"identity/entity-alias/id/{made['id']}")
+    created = await alias(server, "ann")
+    await server.call("delete", f"identity/entity-alias/id/{created['id']}")
     with pytest.raises(NotFound):
-        await server.read(f"entity-alias/id/{made['id']}")
+        await server.read(f"entity-alias/id/{created['id']}")
     with pytest.raises(NotFound):
         await server.call("list", "identity/entity-alias/id")
-    assert await server.login("ann") != made["canonical_id"]
+    assert await server.login("ann") != created["canonical_id"]
 
 
 async def test_aliases_can_be_moved_from_a_mount_that_is_gone(server):
-    """As Terraform does when it replaces an auth method."""
+    """Terraform does this when it replaces an auth method."""
     ann, group = await server.entity("ann"), await server.group("g", type="external")
-    made = await alias(server, "ann", canonical_id=ann)
+    created = await alias(server, "ann", canonical_id=ann)
     team = await server.write("group-alias", name="team", mount_accessor=server.accessor(), canonical_id=group)
     await server.call("delete", "sys/auth/one")
     new = server.accessor("two")
-    for kind, old, owner in (("entity", made["id"], ann), ("group", team["id"], group)):
-        shown = await server.read(f"{kind}-alias/id/{old}")
-        assert (shown["canonical_id"], shown["mount_path"]) == (owner, "")
-        moved = {"name": shown["name"], "mount_accessor": new, "canonical_id": owner}
+    for kind, old, owner in (("entity", created["id"], ann), ("group", team["id"], group)):
+        stored = await server.read(f"{kind}-alias/id/{old}")
+        assert (stored["canonical_id"], stored["mount_path"]) == (owner, "")
+        moved = {"name": stored["name"], "mount_accessor": new, "canonical_id": owner}
         assert (await server.write(f"{kind}-alias/id/{old}", **moved))["id"] == old
         assert (await server.read(f"{kind}-alias/id/{old}"))["mount_path"] == "auth/two/"
     assert await server.login("ann", "two") == ann

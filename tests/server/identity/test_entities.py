@@ -9,10 +9,10 @@ from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 async def test_missing_parameters_keep_their_values(server):
     id_ = await server.entity("Ann", metadata={"a": "b"}, policies=["X", " y ", "x"])
     assert await server.write("entity", name="ann", disabled=True) == {}
-    shown = await server.read(f"entity/id/{id_}")
-    assert shown["metadata"] == {"a": "b"}
-    assert list(shown["policies"]) == ["X", "x", "y"]  # as written, but for order and spaces
-    assert (shown["disabled"], shown["name"], shown["namespace_id"]) == (True, "ann", "root")
+    entity = await server.read(f"entity/id/{id_}")
+    assert entity["metadata"] == {"a": "b"}
+    assert list(entity["policies"]) == ["X", "x", "y"]  # Sorted and trimmed, but case is preserved.
+    assert (entity["disabled"], entity["name"], entity["namespace_id"]) == (True, "ann", "root")
 
 
 async def test_names_are_one_whatever_their_case_and_are_free_again_after_a_change(server):
@@ -42,8 +42,8 @@ async def test_last_update_moves_and_creation_stays(server):
     id_ = await server.entity("ann")
     server.clock.advance(60)
     await server.write(f"entity/id/{id_}", policies=["a"])
-    shown = await server.read(f"entity/id/{id_}")
-    assert shown["creation_time"] < shown["last_update_time"]
+    entity = await server.read(f"entity/id/{id_}")
+    assert entity["creation_time"] < entity["last_update_time"]
 
 
 @pytest.mark.advisory("HCSEC-2024-21", "CVE-2024-9180", "HCSEC-2025-13", "CVE-2025-5999", "CVE-2025-54996")

@@ -1,4 +1,4 @@
-"""Groups, the groups in them, and the aliases of external ones."""
+"""Groups, nested groups, and the aliases of external groups."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from caveau.framework.errors import InvalidRequest, NotFound
 async def test_members_come_and_go(server):
     one, two = await server.entity("one"), await server.entity("two")
     group = await server.group("Ops", member_entity_ids=[one, one], policies="P,a", metadata={"a": "b"})
-    shown = await server.read("group/name/ops")
-    assert (shown["member_entity_ids"], list(shown["policies"]), shown["type"]) == ([one], ["P", "a"], "internal")
+    stored = await server.read("group/name/ops")
+    assert (stored["member_entity_ids"], list(stored["policies"]), stored["type"]) == ([one], ["P", "a"], "internal")
     await server.write(f"group/id/{group}", member_entity_ids=f"{one},{two}")
     assert (await server.read(f"group/id/{group}"))["member_entity_ids"] == sorted([one, two])
     await server.write("group/name/OPS", member_entity_ids=[two])
     assert (await server.read(f"entity/id/{one}"))["group_ids"] == []
     assert (await server.read(f"entity/id/{two}"))["direct_group_ids"] == [group]
-    shown = await server.read(f"group/id/{group}")
-    assert (shown["metadata"], shown["modify_index"]) == ({"a": "b"}, 3)
+    stored = await server.read(f"group/id/{group}")
+    assert (stored["metadata"], stored["modify_index"]) == ({"a": "b"}, 3)
 
 
 async def test_groups_in_groups(server):
@@ -25,8 +25,8 @@ async def test_groups_in_groups(server):
     low = await server.group("low", member_entity_ids=[ann], policies=["l"])
     mid = await server.group("mid", member_group_ids=[low], policies=["m"])
     top = await server.group("top", member_group_ids=[mid], policies=["t"])
-    shown = await server.read(f"entity/id/{ann}")
-    assert (shown["direct_group_ids"], sorted(shown["inherited_group_ids"])) == ([low], sorted([mid, top]))
+    stored = await server.read(f"entity/id/{ann}")
+    assert (stored["direct_group_ids"], sorted(stored["inherited_group_ids"])) == ([low], sorted([mid, top]))
     assert (await server.tenant.identity.profile(server.tenant.store, ann)).policies == ("l", "m", "t")
     for id_ in (mid, top):
         with pytest.raises(InvalidRequest, match="cyclic relationship"):
@@ -86,8 +86,8 @@ async def test_a_group_cannot_take_a_name_in_use_or_change_its_type(server):
 async def test_the_alias_of_an_external_group(server):
     group, other = await server.group("a", type="external"), await server.group("b", type="external")
     internal = await server.group("i")
-    where = {"mount_accessor": server.accessor()}
-    first = await server.write("group-alias", name="Devs", canonical_id=group, **where)
+    mount_params = {"mount_accessor": server.accessor()}
+    first = await server.write("group-alias", name="Devs", canonical_id=group, **mount_params)
     for data, match in (
         ({"name": "DEVS", "canonical_id": other}, "already in use"),
         ({"name": "x", "canonical_id": internal}, "internal group"),
@@ -98,12 +98,12 @@ async def test_the_alias_of_an_external_group(server):
         ({"id": "none", "name": "x"}, "invalid group alias ID"),
     ):
         with pytest.raises(InvalidRequest, match=match):
-            await server.write("group-alias", **(where | data))
+            await server.write("group-alias", **(mount_params | data))
     assert (await server.read(f"group-alias/id/{first['id']}"))["canonical_id"] == group
-    moved = await server.write(f"group-alias/id/{first['id']}", name="devs", canonical_id=other, **where)
+    moved = await server.write(f"group-alias/id/{first['id']}", name="devs", canonical_id=other, **mount_params)
     assert moved == {"canonical_id": other, "id": first["id"]}
     assert (await server.read(f"group/id/{group}"))["alias"] == {}
-    second = await server.write("group-alias", name="new", canonical_id=other, **where)
+    second = await server.write("group-alias", name="new", canonical_id=other, **mount_params)
     with pytest.raises(NotFound):
         await server.read(f"group-alias/id/{first['id']}")
     assert (await server.call("list", "identity/group-alias/id")).data["keys"] == [second["id"]]
@@ -112,8 +112,8 @@ async def test_the_alias_of_an_external_group(server):
     assert "alias" not in listed[internal]
     await server.call("delete", f"identity/group-alias/id/{second['id']}")
     assert (await server.read(f"group/id/{other}"))["alias"] == {}
-    made = await server.write("group-alias", name="new", **where)
-    assert (await server.read(f"group/id/{made['canonical_id']}"))["type"] == "external"
+    created = await server.write("group-alias", name="new", **mount_params)
+    assert (await server.read(f"group/id/{created['canonical_id']}"))["type"] == "external"
 
 
 async def test_deleting_leaves_nothing_behind(server):

@@ -1,4 +1,4 @@
-"""Logins get an entity, and tokens get what their entity has."""
+"""Logins resolve to an entity, and tokens inherit the policies of their entity."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from caveau.tests.server.identity.conftest import Identities
 
 
 async def stored(server):
-    """Every entry as it lies in the store: written again, it is another text."""
+    """Return the ciphertext of every stored entry. It changes on each write, even if the plaintext does not."""
     return {key: await server.store.get(key) for key in await server.keys_stored()}
 
 
@@ -22,17 +22,17 @@ async def test_the_first_login_makes_an_entity_and_later_ones_find_it(server):
     first = await server.login("Bob", alias_meta={"city": "Bern"})
     assert await server.login("bob", alias_meta={"city": "Bern"}) == first
     assert await server.login("bob", "two") != first
-    shown = await server.read(f"entity/id/{first}")
-    assert shown["name"].startswith("entity_")
-    (alias,) = shown["aliases"]
+    details = await server.read(f"entity/id/{first}")
+    assert details["name"].startswith("entity_")
+    (alias,) = details["aliases"]
     assert (alias["name"], alias["metadata"]) == ("Bob", {"city": "Bern"})
     assert (alias["mount_path"], alias["mount_type"]) == ("auth/one/", "token")
 
 
 async def test_a_random_name_that_another_has_is_not_taken(server, monkeypatch):
-    """Among 80,000 entities, two would probably have the same one, and what a templated policy gives to the other."""
-    drawn = iter([*["0a0a0a0a"] * 3, "0b0b0b0b"] * 2)
-    monkeypatch.setattr(directory, "secrets", SimpleNamespace(token_hex=lambda size: next(drawn)))
+    """A collision is likely among 80,000 entities, and the two would share what a templated policy grants."""
+    random_names = iter([*["0a0a0a0a"] * 3, "0b0b0b0b"] * 2)
+    monkeypatch.setattr(directory, "secrets", SimpleNamespace(token_hex=lambda size: next(random_names)))
     users = [await server.login(name) for name in ("ann", "bob")]
     names = [(await server.read(f"entity/id/{id_}"))["name"] for id_ in users]
     names += [(await server.write("group"))["name"] for _ in range(2)]
@@ -99,21 +99,24 @@ async def test_templates_are_filled_for_each_entity_and_anew_when_it_changes(ser
     await server.policy("templated", rules)
     bob, eve = await server.login("bob"), await server.login("eve")
     await server.write(f"entity/id/{bob}", name="robert", metadata={"team": "blue"})
-    ours, hers = await server.token_of(bob, "templated", "default"), await server.token_of(eve, "templated", "default")
-    assert await server.capabilities(ours, "kv-v1/robert/x") == ["read"]
-    assert await server.capabilities(hers, "kv-v1/robert/x") == ["deny"]
-    assert await server.capabilities(ours, "kv-v1/meta/blue") == ["list"]
-    assert await server.capabilities(ours, "kv-v1/alias/bob") == ["update"]
-    assert await server.capabilities(hers, "kv-v1/alias/eve") == ["update"]
+    bob_token, eve_token = (
+        await server.token_of(bob, "templated", "default"),
+        await server.token_of(eve, "templated", "default"),
+    )
+    assert await server.capabilities(bob_token, "kv-v1/robert/x") == ["read"]
+    assert await server.capabilities(eve_token, "kv-v1/robert/x") == ["deny"]
+    assert await server.capabilities(bob_token, "kv-v1/meta/blue") == ["list"]
+    assert await server.capabilities(bob_token, "kv-v1/alias/bob") == ["update"]
+    assert await server.capabilities(eve_token, "kv-v1/alias/eve") == ["update"]
     group = await server.group("ops", member_entity_ids=[bob])
-    assert await server.capabilities(ours, f"kv-v1/group/{group}") == ["delete"]
-    assert await server.capabilities(hers, f"kv-v1/group/{group}") == ["deny"]
+    assert await server.capabilities(bob_token, f"kv-v1/group/{group}") == ["delete"]
+    assert await server.capabilities(eve_token, f"kv-v1/group/{group}") == ["deny"]
     await server.write(f"entity/id/{bob}", name="bobby")
-    assert await server.capabilities(ours, "kv-v1/robert/x") == ["deny"]
-    assert await server.capabilities(ours, "kv-v1/bobby/x") == ["read"]
-    assert (await server.call("read", f"identity/entity/id/{bob}", token=ours)).data["id"] == bob
+    assert await server.capabilities(bob_token, "kv-v1/robert/x") == ["deny"]
+    assert await server.capabilities(bob_token, "kv-v1/bobby/x") == ["read"]
+    assert (await server.call("read", f"identity/entity/id/{bob}", token=bob_token)).data["id"] == bob
     with pytest.raises(PermissionDenied):
-        await server.call("read", f"identity/entity/id/{bob}", token=hers)
+        await server.call("read", f"identity/entity/id/{bob}", token=eve_token)
 
 
 async def test_tokens_of_a_deleted_entity_are_refused(server):
@@ -139,7 +142,7 @@ async def test_external_groups_follow_what_the_login_says(server):
     assert (await server.read(f"group/id/{groups['a']}"))["member_entity_ids"] is None
     assert (await server.read(f"group/id/{groups['b']}"))["member_entity_ids"] == [id_]
     assert (await server.tenant.identity.profile(server.tenant.store, id_)).policies == ("b",)
-    await server.login("bob")  # by a method that knows of no groups
+    await server.login("bob")  # Through an auth method that does not report groups.
     assert groups["b"] in (await server.read(f"entity/id/{id_}"))["direct_group_ids"]
     await server.login("bob", group_aliases=[])
     assert (await server.read(f"entity/id/{id_}"))["direct_group_ids"] == [inner]
@@ -148,9 +151,9 @@ async def test_external_groups_follow_what_the_login_says(server):
 @pytest.mark.parametrize("groups", [None, [], ["g"]])
 async def test_members_leave_an_external_group_without_an_alias_when_they_log_in(server, groups):
     group = await server.group("g", type="external", policies=["p"])
-    made = await server.write("group-alias", name="g", mount_accessor=server.accessor(), canonical_id=group)
+    created = await server.write("group-alias", name="g", mount_accessor=server.accessor(), canonical_id=group)
     id_ = await server.login("bob", group_aliases=["g"])
-    await server.call("delete", f"identity/group-alias/id/{made['id']}")
+    await server.call("delete", f"identity/group-alias/id/{created['id']}")
     assert (await server.read(f"entity/id/{id_}"))["direct_group_ids"] == [group]
     await server.login("bob", group_aliases=groups)
     assert (await server.read(f"entity/id/{id_}"))["direct_group_ids"] == []
@@ -163,7 +166,7 @@ async def test_memberships_end_with_the_auth_method_that_gave_them(server):
     id_ = await server.login("bob", group_aliases=["g"])
     await server.write("entity-alias", name="bob", mount_accessor=server.accessor("two"), canonical_id=id_)
     assert await server.login("bob", "two", group_aliases=["g"]) == id_
-    for number in range(120):  # more than leave in one transaction
+    for number in range(120):  # More members than one transaction removes.
         await server.login(f"user-{number}", group_aliases=["g"])
     await server.call("delete", "sys/auth/one")
     assert (await server.read(f"group/id/{groups['one']}"))["member_entity_ids"] in (None, [])
@@ -202,9 +205,9 @@ async def test_a_login_and_a_look_up_show_the_policies_that_come_of_identity(ser
     assert list(again["token_policies"]) == ["both", "default", "own"]
     assert list(again["identity_policies"]) == ["both", "extra"]
     assert list(again["policies"]) == ["both", "default", "extra", "own"]
-    shown = await server.lookup(login["client_token"])
-    assert list(shown["policies"]) == ["both", "default", "own"]
-    assert list(shown["identity_policies"]) == ["both", "extra"]
+    details = await server.lookup(login["client_token"])
+    assert list(details["policies"]) == ["both", "default", "own"]
+    assert list(details["identity_policies"]) == ["both", "extra"]
     renewed = (await server.call("update", "auth/token/renew-self", token=login["client_token"])).auth
     assert list(renewed["identity_policies"]) == ["both", "extra"]
 
@@ -223,49 +226,49 @@ async def test_a_token_role_binds_to_the_entity_of_an_alias_it_allows(server):
     await server.call(
         "update", "auth/token/roles/r", {"allowed_entity_aliases": ["bob", "app-*"], "allowed_policies": "default"}
     )
-    made = (await server.call("update", "auth/token/create/r", {"entity_alias": "Bob"})).auth
+    created = (await server.call("update", "auth/token/create/r", {"entity_alias": "Bob"})).auth
     again = (await server.call("update", "auth/token/create/r", {"entity_alias": "bob", "type": "batch"})).auth
-    assert made["entity_id"] == again["entity_id"] != ""
-    assert (await server.lookup(made["client_token"]))["entity_id"] == made["entity_id"]
+    assert created["entity_id"] == again["entity_id"] != ""
+    assert (await server.lookup(created["client_token"]))["entity_id"] == created["entity_id"]
     other = (await server.call("update", "auth/token/create/r", {"entity_alias": "app-1"})).auth
-    assert other["entity_id"] != made["entity_id"]
+    assert other["entity_id"] != created["entity_id"]
     with pytest.raises(InvalidRequest, match="invalid 'entity_alias' value"):
         await server.call("update", "auth/token/create/r", {"entity_alias": "eve"})
     with pytest.raises(InvalidRequest, match="in combination with token role"):
         await server.call("update", "auth/token/create", {"entity_alias": "bob"})
-    await server.write(f"entity/id/{made['entity_id']}", disabled=True)
+    await server.write(f"entity/id/{created['entity_id']}", disabled=True)
     with pytest.raises(PermissionDenied, match="is disabled"):
         await server.call("update", "auth/token/create/r", {"entity_alias": "bob"})
 
 
 async def test_logins_at_the_same_moment_make_one_entity():
-    made = await Identities(SlowStore()).prepare()
-    group = await made.group("devs", type="external")
-    await made.write("group-alias", name="devs", mount_accessor=made.accessor(), canonical_id=group)
+    server = await Identities(SlowStore()).prepare()
+    group = await server.group("devs", type="external")
+    await server.write("group-alias", name="devs", mount_accessor=server.accessor(), canonical_id=group)
     names = ["ann", "bob", "Ann", "eve", "ANN", "bob"]
-    ids = await asyncio.gather(*(made.login(name, group_aliases=["devs"]) for name in names))
+    ids = await asyncio.gather(*(server.login(name, group_aliases=["devs"]) for name in names))
     assert ids[0] == ids[2] == ids[4]
     assert ids[1] == ids[5]
-    assert (await made.read(f"group/id/{group}"))["member_entity_ids"] == sorted(set(ids))
-    assert len((await made.call("list", "identity/entity/id")).data["keys"]) == 3
-    await made.core.stop()
+    assert (await server.read(f"group/id/{group}"))["member_entity_ids"] == sorted(set(ids))
+    assert len((await server.call("list", "identity/entity/id")).data["keys"]) == 3
+    await server.core.stop()
 
 
 async def test_names_that_are_taken_at_the_same_moment():
-    made = await Identities(SlowStore()).prepare()
-    answers = await asyncio.gather(*(made.write("entity", name=name) for name in ("ann", "Ann", "ANN")))
-    assert sum("id" in answer for answer in answers) == 1
-    assert len((await made.call("list", "identity/entity/id")).data["keys"]) == 1
-    await made.core.stop()
+    server = await Identities(SlowStore()).prepare()
+    responses = await asyncio.gather(*(server.write("entity", name=name) for name in ("ann", "Ann", "ANN")))
+    assert sum("id" in response for response in responses) == 1
+    assert len((await server.call("list", "identity/entity/id")).data["keys"]) == 1
+    await server.core.stop()
 
 
 async def test_a_login_leaves_the_groups_of_other_mounts_alone(server):
-    there = await server.group("there", type="external")
-    await server.write("group-alias", name="g", mount_accessor=server.accessor("two"), canonical_id=there)
+    other_group = await server.group("there", type="external")
+    await server.write("group-alias", name="g", mount_accessor=server.accessor("two"), canonical_id=other_group)
     id_ = await server.login("bob", "two", group_aliases=["g"])
     await server.write("entity-alias", name="bob", mount_accessor=server.accessor(), canonical_id=id_)
     assert await server.login("bob", group_aliases=["g"]) == id_
-    assert (await server.read(f"entity/id/{id_}"))["direct_group_ids"] == [there]
+    assert (await server.read(f"entity/id/{id_}"))["direct_group_ids"] == [other_group]
 
 
 async def test_changes_of_an_entity_that_were_not_stored_have_no_effect(server):

@@ -8,23 +8,23 @@ from caveau.framework.errors import InvalidRequest
 
 @pytest.mark.parametrize("kind", ["entity", "group"])
 async def test_every_way_finds_it_and_says_nothing_when_there_is_none(server, kind):
-    where = {"mount_accessor": server.accessor()}
+    mount_params = {"mount_accessor": server.accessor()}
     if kind == "entity":
         id_ = await server.entity("ann")
-        alias = await server.write("entity-alias", name="al", canonical_id=id_, **where)
+        alias = await server.write("entity-alias", name="al", canonical_id=id_, **mount_params)
     else:
         id_ = await server.group("ann", type="external")
-        alias = await server.write("group-alias", name="al", canonical_id=id_, **where)
-    ways = (
+        alias = await server.write("group-alias", name="al", canonical_id=id_, **mount_params)
+    queries = (
         {"id": id_},
         {"name": "ANN"},
         {"alias_id": alias["id"]},
         {"alias_name": "AL", "alias_mount_accessor": server.accessor()},
     )
-    for way in ways:
-        assert await server.write(f"lookup/{kind}", **way) == await server.read(f"{kind}/id/{id_}")
-        first = next(iter(way))
-        assert await server.write(f"lookup/{kind}", **(way | {first: "none"})) == {}
+    for query in queries:
+        assert await server.write(f"lookup/{kind}", **query) == await server.read(f"{kind}/id/{id_}")
+        first = next(iter(query))
+        assert await server.write(f"lookup/{kind}", **(query | {first: "none"})) == {}
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])

@@ -6,8 +6,8 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 
 
-async def merge(server, into, *others, **more):
-    return await server.write("entity/merge", to_entity_id=into, from_entity_ids=list(others), **more)
+async def merge(server, into, *others, **params):
+    return await server.write("entity/merge", to_entity_id=into, from_entity_ids=list(others), **params)
 
 
 async def test_the_one_that_stays_gets_aliases_groups_and_tokens_of_the_other(server):
@@ -17,10 +17,10 @@ async def test_the_one_that_stays_gets_aliases_groups_and_tokens_of_the_other(se
     await server.write(f"entity/id/{other}", policies=["theirs"], metadata={"a": "b"})
     token = await server.token_of(other)
     assert await merge(server, ann, other) == {}
-    shown = await server.read(f"entity/id/{ann}")
-    assert list(shown["merged_entity_ids"]) == [other]
-    assert (list(shown["policies"]), shown["metadata"]) == (["mine"], None)
-    assert {a["mount_accessor"] for a in shown["aliases"]} == {server.accessor(), server.accessor("two")}
+    entity = await server.read(f"entity/id/{ann}")
+    assert list(entity["merged_entity_ids"]) == [other]
+    assert (list(entity["policies"]), entity["metadata"]) == (["mine"], None)
+    assert {a["mount_accessor"] for a in entity["aliases"]} == {server.accessor(), server.accessor("two")}
     assert (await server.read(f"group/id/{group}"))["member_entity_ids"] == [ann]
     with pytest.raises(NotFound):
         await server.read(f"entity/id/{other}")
@@ -45,12 +45,12 @@ async def test_a_merge_asks_which_of_two_aliases_on_a_mount_to_keep(server):
     ids = {
         name: (await server.read(f"entity/id/{id_}"))["aliases"][0]["id"] for name, id_ in (("ann", ann), ("eve", eve))
     }
-    refused = await server.call(
+    conflict = await server.call(
         "update", "identity/entity/merge", {"to_entity_id": ann, "from_entity_ids": [eve], "force": True}
     )
-    assert refused.status == 400
-    assert ids["ann"] in refused.data["errors"][0]
-    assert [told["alias"] for told in refused.data["data"]] == ["ann", "eve"]
+    assert conflict.status == 400
+    assert ids["ann"] in conflict.data["errors"][0]
+    assert [clash["alias"] for clash in conflict.data["data"]] == ["ann", "eve"]
     for keep, match in (["none"], "neither were present"), ([ids["ann"], ids["eve"]], "only one"):
         with pytest.raises(InvalidRequest, match=match):
             await merge(server, ann, eve, conflicting_alias_ids_to_keep=keep)

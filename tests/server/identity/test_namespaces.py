@@ -1,4 +1,4 @@
-"""Every namespace has identities of its own, and their policies name what lies below it."""
+"""Each namespace has its own identities, whose policy paths are relative to that namespace."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from caveau.framework.errors import NotFound
 
 @pytest.fixture
 async def inner(server):
-    """An entity that has logged in in the namespace ``a/``, and its token."""
+    """The entity ID and token of a user who has logged in to the namespace ``a/``."""
     for path in ("a", "b"):
         await server.call("update", f"sys/namespaces/{path}")
     await server.call("update", "sys/namespaces/deep", namespace="a/")
@@ -22,12 +22,12 @@ async def inner(server):
 
 async def test_an_entity_is_seen_in_its_namespace_only(server, inner):
     id_, _ = inner
-    shown = (await server.call("read", f"identity/entity/id/{id_}", namespace="a/")).data
-    assert shown["aliases"][0]["mount_path"] == "auth/up/"
-    assert shown["namespace_id"] != "root"
-    for elsewhere in ("", "b/", "a/deep/"):
+    data = (await server.call("read", f"identity/entity/id/{id_}", namespace="a/")).data
+    assert data["aliases"][0]["mount_path"] == "auth/up/"
+    assert data["namespace_id"] != "root"
+    for other_namespace in ("", "b/", "a/deep/"):
         with pytest.raises(NotFound):
-            await server.call("read", f"identity/entity/id/{id_}", namespace=elsewhere)
+            await server.call("read", f"identity/entity/id/{id_}", namespace=other_namespace)
 
 
 async def test_names_of_one_namespace_are_free_in_another(server, inner):
@@ -43,8 +43,8 @@ async def test_policies_of_its_entity_reach_below_its_namespace(server, inner):
     await server.call("update", "sys/policies/acl/p", {"policy": rules}, namespace="a/")
     await server.call("update", f"identity/entity/id/{id_}", {"policies": "p", "name": "default"}, namespace="a/")
     assert (await server.call("read", "sys/policies/acl/default", token=token, namespace="a/deep/")).data["name"]
-    shown = (await server.call("read", "auth/token/lookup-self", token=token, namespace="a/")).data
-    assert list(shown["identity_policies"]) == ["p"]
+    data = (await server.call("read", "auth/token/lookup-self", token=token, namespace="a/")).data
+    assert list(data["identity_policies"]) == ["p"]
 
 
 async def test_deleting_a_namespace_deletes_its_identities(server, inner):

@@ -1,4 +1,4 @@
-"""Offboarding: what it revokes, what it reports, and what the caller must be allowed to do."""
+"""Offboarding: what it revokes, what it reports, and which permissions the caller needs."""
 
 from __future__ import annotations
 

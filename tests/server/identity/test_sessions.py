@@ -35,20 +35,22 @@ async def index_keys(server):
 async def test_users_list_and_revoke_their_own_sessions(server, rules):
     await add_user(server, "ann", rules)
     await add_user(server, "bob", rules)
-    here, phone, laptop, bob = [await log_in(server, name) for name in ("ann", "Ann", "ANN", "bob")]
-    listed = (await server.call("read", "identity/self/sessions", token=here)).data["sessions"]
+    current, phone, laptop, bob = [await log_in(server, name) for name in ("ann", "Ann", "ANN", "bob")]
+    listed = (await server.call("read", "identity/self/sessions", token=current)).data["sessions"]
     assert len(listed) == 3
-    assert [each["accessor"] for each in listed if each["current"]] == [(await server.lookup(here))["accessor"]]
+    assert [session["accessor"] for session in listed if session["current"]] == [
+        (await server.lookup(current))["accessor"]
+    ]
 
     revoke = "identity/self/sessions/revoke"
     with pytest.raises(InvalidRequest, match="no session with this accessor"):
-        await server.call("update", revoke, {"accessor": (await server.lookup(bob))["accessor"]}, here)
+        await server.call("update", revoke, {"accessor": (await server.lookup(bob))["accessor"]}, current)
     with pytest.raises(InvalidRequest, match="either accessor or all"):
-        await server.call("update", revoke, {}, here)
-    await server.call("update", revoke, {"accessor": (await server.lookup(phone))["accessor"]}, here)
-    assert await alive(server, here, phone, laptop, bob) == [True, False, True, True]
-    assert (await server.call("update", revoke, {"all": True}, here)).data == {"revoked_sessions": 1}
-    assert await alive(server, here, laptop, bob) == [True, False, True]
+        await server.call("update", revoke, {}, current)
+    await server.call("update", revoke, {"accessor": (await server.lookup(phone))["accessor"]}, current)
+    assert await alive(server, current, phone, laptop, bob) == [True, False, True, True]
+    assert (await server.call("update", revoke, {"all": True}, current)).data == {"revoked_sessions": 1}
+    assert await alive(server, current, laptop, bob) == [True, False, True]
     assert len(await index_keys(server)) == 2
 
 
@@ -64,11 +66,11 @@ async def test_having_an_entity_is_not_enough(server):
 
 async def test_child_tokens_belong_to_the_session_of_their_parent(server):
     await add_user(server, "ann", OWN)
-    here, other = await log_in(server, "ann"), await log_in(server, "ann")
-    child, other_child = await server.token(by=here), await server.token(by=other)
+    current, other = await log_in(server, "ann"), await log_in(server, "ann")
+    child, other_child = await server.token(by=current), await server.token(by=other)
     assert (await server.call("read", "identity/self/sessions", token=child)).data["total"] == 2
     await server.call("update", "identity/self/sessions/revoke", {"all": True}, child)
-    assert await alive(server, here, child, other, other_child) == [True, True, False, False]
+    assert await alive(server, current, child, other, other_child) == [True, True, False, False]
 
 
 async def test_tokens_of_earlier_releases_and_of_merged_entities_are_found(server):
@@ -113,10 +115,10 @@ async def test_administrators_need_the_permissions_of_the_token_routes(server):
 @pytest.mark.parametrize("keep", [False, True])
 async def test_changing_the_password_revokes_the_other_sessions(server, keep):
     await add_user(server, "ann", allow("auth/userpass/users/ann/change-password"))
-    here, other = await log_in(server, "ann"), await log_in(server, "Ann")
+    current, other = await log_in(server, "ann"), await log_in(server, "Ann")
     data = {"password": PASSWORD, "new_password": "another", **({"keep_sessions": True} if keep else {})}
-    await server.call("update", "auth/userpass/users/ann/change-password", data, here)
-    assert await alive(server, here, other) == [True, keep]
+    await server.call("update", "auth/userpass/users/ann/change-password", data, current)
+    assert await alive(server, current, other) == [True, keep]
 
 
 @pytest.mark.parametrize("path", ["auth/userpass/users/ann", "auth/userpass/users/ann/password"])

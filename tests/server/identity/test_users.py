@@ -48,8 +48,8 @@ async def test_nobody_can_make_an_invitation_that_shows_another_name(server):
     ann, mallory = await create(server, "ann"), await create(server, "mallory", password="known")
     session = await log_in(server, "mallory", "known")
     wrapped = await server.call("update", "sys/wrapping/wrap", {"name": "ann"}, session, wrap_ttl=60)
-    own = (await create(server, "eve"))["invitation"]["token"]
-    spliced = f"{ann['entity_id']}.{own.rpartition('.')[2]}"
+    eve_token = (await create(server, "eve"))["invitation"]["token"]
+    spliced = f"{ann['entity_id']}.{eve_token.rpartition('.')[2]}"
     for forged in (wrapped.wrap_info.token, spliced, f"{ann['entity_id']}.", "", "../entity/x.y", "\ud800.x"):
         with pytest.raises(InvalidRequest, match="not valid"):
             await invitation(server, "lookup", forged)

@@ -1,4 +1,4 @@
-"""The arithmetic of leases: the rules that bound them, and the record of one."""
+"""Lease TTL calculation, retry backoff, and the stored lease record."""
 
 from __future__ import annotations
 
@@ -13,25 +13,27 @@ positive = st.integers(1, 10**8)
 
 @given(ttl=seconds, max_ttl=seconds, default=positive, maximum=positive, increment=seconds, age=seconds, bound=seconds)
 def test_no_lease_passes_any_of_its_bounds(ttl, max_ttl, default, maximum, increment, age, bound):
-    """Of the engine or its role, of the mount (or the server), and of the batch token that has it."""
+    """The bounds come from the engine or its role, the mount (or the server), and the batch token that owns the
+    lease.
+    """
     issued, now = 1000.0, 1000.0 + age
-    end_of_token = now + bound if bound else 0.0
+    token_expiry = now + bound if bound else 0.0
     lease = Lease("k", ttl, max_ttl, issue_time=issued)
-    life = lifetime(lease, (min(default, maximum), maximum), increment, now, end_of_token)
+    life = lifetime(lease, (min(default, maximum), maximum), increment, now, token_expiry)
     assert life.ttl >= 0
     assert age + life.ttl <= max(age, min(maximum, max_ttl or maximum))
     assert not bound or life.ttl <= bound
-    asked = increment or ttl or min(default, maximum)
-    assert life.ttl <= asked
-    free = min(maximum, max_ttl or maximum) - age >= asked and (not bound or bound >= asked)
-    assert not free or life.ttl == asked  # nothing is cut without a bound that says so
+    requested = increment or ttl or min(default, maximum)
+    assert life.ttl <= requested
+    unconstrained = min(maximum, max_ttl or maximum) - age >= requested and (not bound or bound >= requested)
+    assert not unconstrained or life.ttl == requested  # The TTL is capped only if a bound requires it.
 
 
 @given(failures=st.integers(1, 6), luck=st.floats(0, 1, exclude_max=True))
 def test_attempts_are_ever_further_apart(failures, luck):
-    least, most = retry_delay(failures, 0.0), retry_delay(failures, 1.0)
-    assert least <= retry_delay(failures, luck) <= most
-    assert most < retry_delay(failures + 1, 0.0)
+    shortest, longest = retry_delay(failures, 0.0), retry_delay(failures, 1.0)
+    assert shortest <= retry_delay(failures, luck) <= longest
+    assert longest < retry_delay(failures + 1, 0.0)
 
 
 def test_a_record_reads_as_it_was_written():
@@ -42,8 +44,8 @@ def test_a_record_reads_as_it_was_written():
 
 
 def test_a_lease_without_an_end_shows_a_ttl_of_zero():
-    shown = described("a/hx", "a", 0.0, 0.0, 0.0, renewable=False, now=5.0)
-    assert (shown["ttl"], shown["expire_time"], shown["renewable"]) == (0, None, False)
+    description = described("a/hx", "a", 0.0, 0.0, 0.0, renewable=False, now=5.0)
+    assert (description["ttl"], description["expire_time"], description["renewable"]) == (0, None, False)
 
 
 def test_the_description_of_a_lease():

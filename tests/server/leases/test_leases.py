@@ -1,4 +1,4 @@
-"""Leases: how they are given, renewed, listed and counted."""
+"""Issuing, renewing, listing and counting leases."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, Unavailable
 from caveau.tests.server.leasing import alive, give, lookup
 
-# Giving
+# Issuing
 
 
 async def test_the_answer_with_a_secret_has_its_lease(db):
-    answer = await db.call("read", "db/creds/web")
-    head, _, tail = answer.lease_id.rpartition("/")
+    response = await db.call("read", "db/creds/web")
+    head, _, tail = response.lease_id.rpartition("/")
     assert (head, len(tail), tail.isalnum()) == ("db/creds/web", 24, True)
-    assert (answer.renewable, answer.lease_duration, answer.data) == (True, 3600, {"user": "u1"})
-    shown = await lookup(db, answer.lease_id)
-    assert shown == {
-        "id": answer.lease_id, "path": "db/creds/web", "renewable": True, "ttl": 3600, "last_renewal": None,
+    assert (response.renewable, response.lease_duration, response.data) == (True, 3600, {"user": "u1"})
+    details = await lookup(db, response.lease_id)
+    assert details == {
+        "id": response.lease_id, "path": "db/creds/web", "renewable": True, "ttl": 3600, "last_renewal": None,
         "issue_time": "2025-06-15T15:06:40Z", "expire_time": "2025-06-15T16:06:40Z",
     }  # fmt: skip
 
@@ -34,9 +34,9 @@ async def test_the_answer_with_a_secret_has_its_lease(db):
     ],
 )
 async def test_a_lease_is_bounded_by_role_and_mount(db, asked, ttl, warned):
-    answer = await db.call("read", "db/creds/web", asked)
-    assert answer.lease_duration == ttl
-    assert bool(answer.warnings) == warned
+    response = await db.call("read", "db/creds/web", asked)
+    assert response.lease_duration == ttl
+    assert bool(response.warnings) == warned
 
 
 async def test_the_secret_ends_with_its_lease(db):
@@ -80,7 +80,7 @@ async def test_a_secret_that_could_not_be_stored_is_taken_back(db):
     db.users.meddle = meddle
     with pytest.raises(Unavailable):
         await db.call("read", "db/clash/web")
-    assert db.users.made == 1  # not made again
+    assert db.users.made == 1  # The handler was not retried.
     await db.reap()
     assert db.users.users == {"u1": 1}
     assert db.users.present == set()
@@ -114,7 +114,7 @@ async def test_renewal_gives_what_was_asked_within_bounds(db):
     db.clock.advance(10)
     assert (await renew()).lease_duration == 100
     assert (await renew(increment=20)).lease_duration == 20
-    assert (await renew()).lease_duration == 100  # what the role gives, not what was given last
+    assert (await renew()).lease_duration == 100  # The role's TTL, not the previous increment.
     capped = await renew(increment=5000)
     assert capped.lease_duration == 990
     assert capped.warnings == [
@@ -141,15 +141,15 @@ async def test_the_id_in_the_path_counts_and_not_the_one_in_the_body(db):
 
 @pytest.mark.parametrize(("path", "runs"), [("db/creds/web", 1), ("db/inner/web", 2)])
 async def test_only_renewals_within_the_store_run_again(db, path, runs):
-    """An engine that tells another system of the new end is not asked twice for one request."""
-    answer = await db.call("read" if "creds" in path else "update", path, {"ttl": 100})
+    """A renewal that calls an external system is not retried after a conflict."""
+    response = await db.call("read" if "creds" in path else "update", path, {"ttl": 100})
 
     async def meddle():
-        db.users.meddle = nothing
-        await db.tenant.leases.renew(answer.lease_id, 7)
+        db.users.meddle = noop
+        await db.tenant.leases.renew(response.lease_id, 7)
 
-    nothing, db.users.meddle = db.users.meddle, meddle
-    renewal = db.call("update", f"sys/leases/renew/{answer.lease_id}", {"increment": 20})
+    noop, db.users.meddle = db.users.meddle, meddle
+    renewal = db.call("update", f"sys/leases/renew/{response.lease_id}", {"increment": 20})
     if runs == 1:
         with pytest.raises(Unavailable):
             await renewal
@@ -199,7 +199,7 @@ async def test_counts_by_mount_follow_what_happens_and_survive_sealing(db):
     await db.seal()
     await db.unseal()
     counting = asyncio.create_task(db.tenant.leases.index.count_all())
-    for id_ in ids[100:200]:  # while it counts
+    for id_ in ids[100:200]:  # While the count is in progress.
         await db.call("update", "sys/leases/revoke", {"lease_id": id_})
         await give(db, "db/creds/aaa")
         await asyncio.sleep(0)

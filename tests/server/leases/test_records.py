@@ -1,4 +1,4 @@
-"""What is stored for a lease, and what its engine is told, from its issue to its revocation."""
+"""The stored records of a lease and the calls to its engine, from issuance to revocation."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ PREFIX = "namespaces/root/sys/"
 
 @pytest.fixture
 def events(db):
-    """The operations that are announced for leases, each with the ID of its lease."""
-    announced = []
-    db.tenant.leases.changed = lambda operation, id_: announced.append((operation, id_))
-    return announced
+    """The emitted lease events, as pairs of operation and lease ID."""
+    emitted = []
+    db.tenant.leases.changed = lambda operation, id_: emitted.append((operation, id_))
+    return emitted
 
 
 async def record(db, id_):
@@ -36,7 +36,7 @@ async def record(db, id_):
 
 
 async def add(db, id_="db/creds/web/a", kind="user", **fields):
-    """Store a lease for a minute."""
+    """Store a lease that expires in one minute."""
     now = db.clock.time()
     entry = replace(LeaseEntry(id_, kind, now, now + 60, now + 60, internal={"user": id_}), **fields)
 
@@ -67,7 +67,9 @@ async def delete(db, key):
 
 
 def conflicting(db, monkeypatch, method):
-    """Make the first call of a method of the engine conflict with another commit. Returns the list of its requests."""
+    """Make the first call of an engine method conflict with another commit, and return the list that records its
+    requests.
+    """
     requests, original = [], getattr(db.users, method)
 
     async def call(request, *arguments):
@@ -123,8 +125,8 @@ async def test_the_id_of_a_lease_is_its_path_and_a_random_name(db, path, start):
     ids=["no token", "service", "batch"],
 )
 async def test_the_token_to_which_a_lease_is_bound(db, owner, stored_token, bound):
-    at, lease = db.tenant.router.owner("db/x")[0], Lease("user", id="db/a")
-    await db.tenant.store.run(lambda txn: db.tenant.leases.give(txn, at, lease, owner))
+    db_mount, lease = db.tenant.router.owner("db/x")[0], Lease("user", id="db/a")
+    await db.tenant.store.run(lambda txn: db.tenant.leases.give(txn, db_mount, lease, owner))
     entry = await record(db, "db/a")
     assert (entry.token, entry.bound, entry.expire_time) == (stored_token, bound, db.clock.time() + 3600)
 
@@ -218,10 +220,10 @@ async def test_an_irrevocable_lease_is_listed_until_it_is_tried_again(db):
 
 
 async def test_a_secret_whose_request_failed_is_due_immediately_unless_its_lease_was_stored(db):
-    at, now, stored = db.tenant.router.owner("db/x")[0], db.clock.time(), await add(db)
+    db_mount, now, stored = db.tenant.router.owner("db/x")[0], db.clock.time(), await add(db)
     db.tenant.namespaces.expiry_index.soon.clear()
     for id_ in (stored.id, "db/lost"):
-        await db.tenant.leases.give_back(at, Lease("user", internal={"user": "a"}, id=id_))
+        await db.tenant.leases.give_back(db_mount, Lease("user", internal={"user": "a"}, id=id_))
     assert await record(db, stored.id) == stored
     assert await record(db, "db/lost") == LeaseEntry("db/lost", "user", now, now, now, 0, 0, False, {"user": "a"})
     assert db.tenant.namespaces.expiry_index.soon.is_set()
@@ -253,7 +255,7 @@ async def test_only_calls_that_stay_in_the_store_are_repeated_after_a_conflict(d
 @pytest.mark.parametrize("kind", ["user", "inner"])
 async def test_events_tell_an_expiry_from_a_revocation(db, events, kind):
     revoked, queued, expired = [(await add(db, f"db/{name}", kind)).id for name in "abc"]
-    began = perf_counter()
+    start = perf_counter()
     await db.tenant.revocations.revoke(revoked)
     await db.tenant.revocations.revoke_later(queued)
     await db.reap()
@@ -266,7 +268,7 @@ async def test_events_tell_an_expiry_from_a_revocation(db, events, kind):
     assert events == [("revoke", revoked), ("revoke", queued), ("expire", expired), ("expire", queued)]
     timing = db.tenant.revocations._timing.current
     assert timing.count == 4
-    assert 0 < timing.total < perf_counter() - began
+    assert 0 < timing.total < perf_counter() - start
 
 
 async def test_only_the_latest_queued_revocations_are_remembered(db, events, monkeypatch):

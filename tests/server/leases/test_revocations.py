@@ -1,4 +1,4 @@
-"""Leases end: with their token, by hand, and in spite of failures."""
+"""Lease revocation: with the owning token, on request, and after failures."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from caveau.tests.server.leasing import Codes, alive, give, lookup, mount, serve
 
 @pytest.fixture
 async def codes(db):
-    """The engine at ``codes/``, whose leases are in the store alone."""
+    """The engine at ``codes/``, whose secrets exist only in storage."""
     db.core.own_engines["codes"] = Codes
     return (await enable(db.tenant, MountEntry.new("codes/", "codes"))).engine
 
@@ -30,14 +30,14 @@ async def codes(db):
 async def test_leases_end_with_their_token(db):
     token = await db.token(["all"], ttl="10m")
     other = await give(db)
-    mine = [await give(db, token=token) for _ in range(3)]
+    owned = [await give(db, token=token) for _ in range(3)]
     child = await db.token(["all"], by=token)
-    mine.append(await give(db, token=child))
+    owned.append(await give(db, token=child))
     await db.call("update", "auth/token/revoke", {"token": token})
     await db.reap()
     assert db.users.present == {"u1"}
     assert await alive(db, other)
-    assert not any([await alive(db, id_) for id_ in mine])
+    assert not any([await alive(db, id_) for id_ in owned])
 
 
 async def test_leases_end_when_their_token_expires(db):
@@ -62,10 +62,10 @@ async def test_a_token_of_many_leases_ends_at_once_and_they_after_it(db):
 
 async def test_a_lease_of_a_batch_token_does_not_outlive_it(db):
     token = await db.token(["all"], type="batch", ttl="100s")
-    answer = await db.call("read", "db/creds/web", token=token)
-    assert answer.lease_duration == 100
+    response = await db.call("read", "db/creds/web", token=token)
+    assert response.lease_duration == 100
     db.clock.advance(40)
-    renewed = await db.call("update", "sys/leases/renew", {"lease_id": answer.lease_id, "increment": 500})
+    renewed = await db.call("update", "sys/leases/renew", {"lease_id": response.lease_id, "increment": 500})
     assert renewed.lease_duration == 60
 
 
@@ -81,11 +81,11 @@ async def test_a_lease_of_a_batch_token_ends_with_its_parent(db):
 async def test_a_token_is_a_lease_too(db):
     token = await db.token(["default"], ttl="1h")
     (name,) = (await db.call("list", "sys/leases/lookup/auth/token/create")).data["keys"]
-    shown = await lookup(db, f"auth/token/create/{name}")
-    assert (shown["path"], shown["ttl"], shown["renewable"]) == ("auth/token/create", 3600, True)
+    details = await lookup(db, f"auth/token/create/{name}")
+    assert (details["path"], details["ttl"], details["renewable"]) == ("auth/token/create", 3600, True)
     with pytest.raises(InvalidRequest, match="tokens cannot be renewed through this endpoint"):
-        await db.call("update", "sys/leases/renew", {"lease_id": shown["id"]})
-    await db.call("update", "sys/leases/revoke", {"lease_id": shown["id"]})
+        await db.call("update", "sys/leases/renew", {"lease_id": details["id"]})
+    await db.call("update", "sys/leases/revoke", {"lease_id": details["id"]})
     assert not await db.alive(token)
     with pytest.raises(NotFound):
         await db.call("list", "sys/leases/lookup/auth/token/create")
@@ -120,8 +120,8 @@ async def test_a_failed_revocation_is_reported_and_keeps_the_lease(db):
 
 async def test_revocation_in_the_background(db):
     id_ = await give(db)
-    answer = await db.call("update", "sys/leases/revoke", {"lease_id": id_, "sync": False})
-    assert answer.status == 202
+    response = await db.call("update", "sys/leases/revoke", {"lease_id": id_, "sync": False})
+    assert response.status == 202
     assert (await lookup(db, id_))["ttl"] == 0
     await db.reap()
     assert db.users.present == set()
@@ -134,12 +134,12 @@ async def test_revocation_of_all_under_a_prefix(db):
     assert db.users.present == {"u3", "u4"}
     await db.call("update", "sys/leases/revoke-prefix/db/cre")
     assert db.users.present == {"u3", "u4"}
-    answer = await db.call("update", "sys/revoke-prefix/db", {"sync": False})
+    response = await db.call("update", "sys/revoke-prefix/db", {"sync": False})
     db.clock.advance(0.01)
     await give(db)
     await db.reap()
-    assert answer.status == 202
-    assert db.users.present == {"u5"}  # given after the request
+    assert response.status == 202
+    assert db.users.present == {"u5"}  # Issued after the revocation request.
 
 
 async def test_force_forgets_what_cannot_be_taken_back(db):
@@ -179,7 +179,7 @@ async def test_a_database_that_is_gone_is_not_asked_for_every_lease(db):
 
 
 async def test_an_engine_whose_disabling_was_interrupted_takes_its_leases_with_it(db):
-    """They were issued while it was being disabled, just before the server was killed."""
+    """The leases were issued while the engine was being disabled, just before the server was killed."""
     await give(db)
     tenant, entry = db.tenant, db.tenant.router.get("db/").entry
 
@@ -245,6 +245,7 @@ async def test_leases_that_are_given_while_an_engine_moves_are_revoked(db):
 
 
 async def irrevocable(db, count=1):
+    """Issue leases, exhaust their revocation attempts, and return their IDs."""
     await db.tenant.leases.index.count_all()
     ids = [await give(db, ttl=60) for _ in range(count)]
     db.users.broken = "no route to host"
@@ -269,9 +270,9 @@ async def test_failed_revocations_are_retried_less_and_less_often(db):
         db.clock.advance(1)
         waited += 1
     assert waits == [0, 10, 20, 40, 80, 160]
-    shown = await lookup(db, id_)
-    assert (shown["ttl"], shown["renewable"]) == (0, False)
-    assert "no route to host" in shown["revoke_error"]
+    details = await lookup(db, id_)
+    assert (details["ttl"], details["renewable"]) == (0, False)
+    assert "no route to host" in details["revoke_error"]
     for day in (1, 2):
         db.clock.advance(86_000)
         await db.reap()
@@ -372,14 +373,14 @@ async def test_an_engine_that_hangs_does_not_delay_others_even_with_many_leases(
 
 async def test_memory_does_not_grow_with_leases_that_wait(db, monkeypatch):
     monkeypatch.setattr(revocations, "_REMEMBERED", 3)
-    told = []
-    monkeypatch.setattr(db.tenant.leases, "changed", lambda operation, id_: told.append((operation, id_)))
+    events = []
+    monkeypatch.setattr(db.tenant.leases, "changed", lambda operation, id_: events.append((operation, id_)))
     ids = [await give(db) for _ in range(5)]
     for id_ in ids:
         await db.tenant.revocations.revoke_later(id_)
     assert len(db.tenant.revocations._cut_short) == 3
     await db.reap()
-    assert {id_ for operation, id_ in told if operation == "revoke"} == set(ids[2:])
+    assert {id_ for operation, id_ in events if operation == "revoke"} == set(ids[2:])
     assert not db.tenant.revocations._cut_short
 
 
@@ -438,12 +439,12 @@ async def test_a_server_killed_while_it_revokes_goes_on_after_the_next_unseal(db
     await db.call("update", "auth/token/revoke", {"token": token})
     work = asyncio.create_task(db.reap())
     await reached.wait()
-    await db.seal()  # nothing of what is under way is stored
+    await db.seal()  # Revocations in progress are not persisted.
     work.cancel()
     await db.unseal()
-    left = db.tenant.router.get("db/").engine
+    new_engine = db.tenant.router.get("db/").engine
     await db.reap()
-    assert set(left.users) >= {f"u{n}" for n in range(2, 31, 2)}
+    assert set(new_engine.users) >= {f"u{n}" for n in range(2, 31, 2)}
     assert not await db.keys_stored("namespaces/root/sys/lease/token/")
     with pytest.raises(NotFound):
         await db.call("list", "sys/leases/lookup/db")
@@ -497,18 +498,18 @@ async def test_tidy_revokes_what_has_outlived_its_token(db):
 
 @pytest.fixture
 async def below(db):
-    """The engine, mounted at ``db/`` of the namespace ``n1/`` too."""
-    spaces = db.tenant.namespaces
-    made = await db.tenant.store.run(lambda txn: spaces.create(txn, db.tenant, "n1", {}, "some-uuid"))
-    users = await mount(db, tenant=await spaces.tenant(made))
-    users.namespace = made
+    """A second instance of the engine, mounted at ``db/`` in the namespace ``n1/``."""
+    namespaces = db.tenant.namespaces
+    namespace = await db.tenant.store.run(lambda txn: namespaces.create(txn, db.tenant, "n1", {}, "some-uuid"))
+    users = await mount(db, tenant=await namespaces.tenant(namespace))
+    users.namespace = namespace
     return users
 
 
 async def test_a_token_ends_the_leases_it_took_in_a_namespace_below(db, below):
     token = await db.token(["root"])
-    answer = await db.call("read", "db/creds/web", {}, token, namespace="n1/")
-    assert answer.lease_id.startswith("db/creds/web/")
+    response = await db.call("read", "db/creds/web", {}, token, namespace="n1/")
+    assert response.lease_id.startswith("db/creds/web/")
     assert below.present == {"u1"}
     await db.call("update", "auth/token/revoke", {"token": token})
     await db.reap()
@@ -519,9 +520,9 @@ async def test_a_token_ends_the_leases_it_took_in_a_namespace_below(db, below):
 
 async def test_a_deleted_namespace_takes_back_what_was_given_in_it(db, below):
     await db.call("read", "db/creds/web", {}, namespace="n1/")
-    spaces = db.tenant.namespaces
-    await db.tenant.store.run(lambda txn: spaces.delete(txn, below.namespace))
-    await asyncio.gather(*spaces._deletions)
+    namespaces = db.tenant.namespaces
+    await db.tenant.store.run(lambda txn: namespaces.delete(txn, below.namespace))
+    await asyncio.gather(*namespaces._deletions)
     assert below.present == set()
 
 

@@ -1,4 +1,4 @@
-"""Lockout: who fails too often is refused for a while, and nobody learns more from it."""
+"""User lockout: repeated login failures lock a user out temporarily, without revealing whether the user exists."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def tune(server, **settings):
 
 async def test_five_failures_lock_out_for_a_quarter_of_an_hour(server):
     await fail(server, 4)
-    await login(server)  # which makes an end of the row
+    await login(server)  # A successful login resets the failure count.
     await fail(server, 5)
     with pytest.raises(PermissionDenied):
         await login(server, "ANN")
@@ -91,9 +91,9 @@ async def test_after_a_lockout_one_may_fail_again(server):
 
 async def test_simultaneous_guesses_do_not_evade_the_lockout(server):
     guesses = [login(server, password="right" if number == 40 else "wrong") for number in range(41)]
-    answers = await asyncio.gather(*guesses, return_exceptions=True)
-    assert sum(isinstance(answer, InvalidCredentials) for answer in answers) == 5
-    assert sum(isinstance(answer, PermissionDenied) for answer in answers) == 36
+    results = await asyncio.gather(*guesses, return_exceptions=True)
+    assert sum(isinstance(result, InvalidCredentials) for result in results) == 5
+    assert sum(isinstance(result, PermissionDenied) for result in results) == 36
 
 
 async def test_a_lockout_does_not_affect_other_users_and_mounts(server):
@@ -112,17 +112,18 @@ async def test_locked_users_are_listed_and_let_in_again(server):
         "total": 0,
     }
     await fail(server, 5)
-    await fail(server, 5, "nobody")  # is not a user
-    of = await accessor(server)
-    found = await locked(server)
-    assert found["total"] == 1
-    assert found["by_namespace"][0]["mount_accessors"] == [
-        {"mount_accessor": of, "counts": 1, "alias_identifiers": ["ann"]}
+    await fail(server, 5, "nobody")  # No such user exists.
+    mount_accessor = await accessor(server)
+    report = await locked(server)
+    assert report["total"] == 1
+    assert report["by_namespace"][0]["mount_accessors"] == [
+        {"mount_accessor": mount_accessor, "counts": 1, "alias_identifiers": ["ann"]}
     ]
-    assert await locked(server, mount_accessor=of) == found
+    assert await locked(server, mount_accessor=mount_accessor) == report
     assert (await locked(server, mount_accessor="other"))["total"] == 0
-    await server.call("update", f"sys/locked-users/{of}/unlock/ann")
-    await server.call("update", f"sys/locked-users/{of}/unlock/ann")  # of nobody: nothing happens
+    await server.call("update", f"sys/locked-users/{mount_accessor}/unlock/ann")
+    # Unlocking a user who is not locked does nothing.
+    await server.call("update", f"sys/locked-users/{mount_accessor}/unlock/ann")
     assert await locked(server) == empty
     await login(server)
 
@@ -145,31 +146,35 @@ async def test_a_lockout_does_not_end_if_the_user_is_created_again(server):
 
 
 async def test_a_namespace_sees_its_own(server):
-    mount, counts = server.tenant.router.get("auth/userpass/"), server.core.lockout
+    mount, tracker = server.tenant.router.get("auth/userpass/"), server.core.lockout
     for path in ("n1", "n2"):
         await server.call("update", f"sys/namespaces/{path}")
     namespaces = server.core.namespaces
-    here, below, beside = [await namespaces.tenant(namespaces.at(path)) for path in ("", "n1/", "n2/")]
-    for name, tenant in (("ann", here), ("zoe", below), ("bob", beside)):
+    root, child, sibling = [await namespaces.tenant(namespaces.at(path)) for path in ("", "n1/", "n2/")]
+    for name, tenant in (("ann", root), ("zoe", child), ("bob", sibling)):
         for _ in range(5):
-            await counts.failed(tenant, mount, name, known=True)
-    of = mount.entry.accessor
+            await tracker.failed(tenant, mount, name, known=True)
+    mount_accessor = mount.entry.accessor
 
     def seen(tenant):
-        return [(where.path, names) for where, names in counts.locked(tenant.namespace)]
+        return [(namespace.path, names) for namespace, names in tracker.locked(tenant.namespace)]
 
-    assert seen(here) == [("", {of: ["ann"]}), ("n1/", {of: ["zoe"]}), ("n2/", {of: ["bob"]})]
-    assert seen(below) == [("n1/", {of: ["zoe"]})]
-    await counts.unlock(below, of, "ann")  # not theirs
-    await counts.unlock(below, of, "zoe")
-    assert seen(here) == [("", {of: ["ann"]}), ("n2/", {of: ["bob"]})]
+    assert seen(root) == [
+        ("", {mount_accessor: ["ann"]}),
+        ("n1/", {mount_accessor: ["zoe"]}),
+        ("n2/", {mount_accessor: ["bob"]}),
+    ]
+    assert seen(child) == [("n1/", {mount_accessor: ["zoe"]})]
+    await tracker.unlock(child, mount_accessor, "ann")  # Ann belongs to another namespace.
+    await tracker.unlock(child, mount_accessor, "zoe")
+    assert seen(root) == [("", {mount_accessor: ["ann"]}), ("n2/", {mount_accessor: ["bob"]})]
 
 
 async def test_a_mount_has_its_own_rules(server):
     await tune(server, lockout_threshold=2, lockout_duration="1m")
-    await tune(server, lockout_counter_reset_duration=30)  # what is not given stays
-    shown = (await server.call("read", "sys/auth/userpass/tune")).data
-    assert (shown["user_lockout_threshold"], shown["user_lockout_duration"]) == (2, 60)
+    await tune(server, lockout_counter_reset_duration=30)  # Omitted settings keep their values.
+    data = (await server.call("read", "sys/auth/userpass/tune")).data
+    assert (data["user_lockout_threshold"], data["user_lockout_duration"]) == (2, 60)
     await fail(server)
     server.clock.advance(30)
     await fail(server)
@@ -237,10 +242,10 @@ async def test_lockouts_in_a_namespace(server):
         with pytest.raises(error):
             await server.call("update", "n1/auth/userpass/login/zoe", {"password": "wrong"}, token="")
     for path in ("sys/locked-users", "n1/sys/locked-users"):
-        (found,) = (await server.call("read", path)).data["by_namespace"]
-        assert (found["namespace_path"], found["counts"]) == ("n1/", 1)
-    of = (await server.call("read", "n1/sys/auth/userpass")).data["accessor"]
-    await server.call("update", f"n1/sys/locked-users/{of}/unlock/zoe")
+        (report,) = (await server.call("read", path)).data["by_namespace"]
+        assert (report["namespace_path"], report["counts"]) == ("n1/", 1)
+    mount_accessor = (await server.call("read", "n1/sys/auth/userpass")).data["accessor"]
+    await server.call("update", f"n1/sys/locked-users/{mount_accessor}/unlock/zoe")
     await server.call("update", "n1/auth/userpass/login/zoe", {"password": "right"}, token="")
 
 
@@ -255,13 +260,15 @@ async def lock_out_zoe_below(server):
 
 async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(server):
     await lock_out_zoe_below(server)
-    of = (await server.call("read", "n1/sys/auth/userpass")).data["accessor"]
+    mount_accessor = (await server.call("read", "n1/sys/auth/userpass")).data["accessor"]
     await server.policy("here", 'path "sys/locked-users/*" { capabilities = ["update"] }')
     await server.policy("below", 'path "n1/sys/locked-users/*" { capabilities = ["update"] }')
     with pytest.raises(PermissionDenied):
-        await server.call("update", f"sys/locked-users/{of}/unlock/zoe", token=await server.token(["here"]))
+        await server.call("update", f"sys/locked-users/{mount_accessor}/unlock/zoe", token=await server.token(["here"]))
     assert (await locked(server))["total"] == 1
-    await server.call("update", f"sys/locked-users/{of}/unlock/zoe", token=await server.token(["here", "below"]))
+    await server.call(
+        "update", f"sys/locked-users/{mount_accessor}/unlock/zoe", token=await server.token(["here", "below"])
+    )
     assert (await locked(server))["total"] == 0
 
 
@@ -269,10 +276,10 @@ async def test_locked_users_of_a_namespace_below_are_shown_only_with_a_rule_for_
     await lock_out_zoe_below(server)
     await server.policy("here", 'path "sys/locked-users" { capabilities = ["read"] }')
     await server.policy("below", 'path "n1/sys/locked-users" { capabilities = ["read"] }')
-    shown = (await server.call("read", "sys/locked-users", token=await server.token(["here"]))).data
-    assert (shown["total"], [each["namespace_path"] for each in shown["by_namespace"]]) == (0, [""])
-    shown = (await server.call("read", "sys/locked-users", token=await server.token(["here", "below"]))).data
-    assert shown["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"] == ["zoe"]
+    data = (await server.call("read", "sys/locked-users", token=await server.token(["here"]))).data
+    assert (data["total"], [entry["namespace_path"] for entry in data["by_namespace"]]) == (0, [""])
+    data = (await server.call("read", "sys/locked-users", token=await server.token(["here", "below"]))).data
+    assert data["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"] == ["zoe"]
 
 
 async def test_lockouts_end_with_their_namespace(server):
@@ -301,7 +308,7 @@ async def test_a_mount_that_is_disabled_after_an_unseal_has_no_lockouts(server):
 
 
 async def restarted(server):
-    """Another server on the same store, unsealed."""
+    """Stop the server, and return a new unsealed server on the same store."""
     await server.core.stop()
     fresh = Server(server.store)
     fresh.keys, fresh.root, fresh.clock = server.keys, server.root, server.clock
@@ -316,7 +323,7 @@ async def records(server):
 
 async def test_a_lockout_survives_a_restart(server):
     await fail(server, 4)
-    assert not await records(server)  # one that is none yet
+    assert not await records(server)  # Failures below the threshold are not stored.
     await fail(server)
     await fail(server, 5, "nobody")
     assert len(await records(server)) == 2
@@ -332,7 +339,7 @@ async def test_a_lockout_survives_a_restart(server):
     await login(server)
     assert len(await records(server)) == 1
     server = await restarted(server)
-    assert not await records(server)  # over
+    assert not await records(server)  # The lockout has expired.
     await fail(server, 4)
     await login(server)
 
@@ -380,8 +387,8 @@ async def test_long_names_of_unknown_users_are_shortened(server, name):
     for error in (*[InvalidCredentials] * 5, PermissionDenied):
         with pytest.raises(error):
             await server.call("update", "auth/approle/login", {"role_id": name, "secret_id": "x"}, token="")
-    ((_, kept),) = server.core.lockout._unknown
-    assert len(kept) == 64
+    ((_, stored_name),) = server.core.lockout._unknown
+    assert len(stored_name) == 64
     with pytest.raises(PermissionDenied):
         await (await restarted(server)).call(
             "update", "auth/approle/login", {"role_id": name, "secret_id": "x"}, token=""

@@ -1,4 +1,4 @@
-"""Logins: what an auth method answers becomes a token, within the bounds of its mount, and lives as the method says."""
+"""Logins: the result of an auth method becomes a token, limited by its mount and renewed through the method."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ class Who(Params):
 
 
 class Door(Engine):
-    """Lets everybody in, as the test says."""
+    """An auth method that accepts every login and returns the ``Auth`` fields that the test sets."""
 
-    worth: dict[str, Any] = {}  # of the next login
-    renewed: dict[str, Any] | None = {}  # of the next renewal; None: refuse
+    worth: dict[str, Any] = {}  # ``Auth`` fields of the next login.
+    renewed: dict[str, Any] | None = {}  # ``Auth`` fields of the next renewal, or None to reject it.
 
     @update("login/{name}", auth=False)
     async def login(self, req: Request, p: Who) -> Response:
         """Log in."""
-        worth = {"policies": ["p"], "display_name": p.name, "internal": {"name": p.name}} | self.worth
-        return Response(auth=Auth(**worth), warnings=["mind the step"])
+        fields = {"policies": ["p"], "display_name": p.name, "internal": {"name": p.name}} | self.worth
+        return Response(auth=Auth(**fields), warnings=["mind the step"])
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         if self.renewed is None:
@@ -45,8 +45,8 @@ async def door():
     return server
 
 
-async def enter(door, **worth):
-    Door.worth = worth
+async def enter(door, **fields):
+    Door.worth = fields
     return await door.call("update", "auth/front/door/login/ann", token="")
 
 
@@ -57,10 +57,10 @@ async def test_a_login_gives_a_token(door):
     assert (auth["metadata"], auth["lease_duration"], auth["renewable"]) == ({"k": "v"}, HOUR, True)
     assert (auth["token_type"], auth["orphan"], auth["num_uses"]) == ("service", True, 3)
     assert response.warnings == ["mind the step"]
-    found = await door.lookup(auth["client_token"])
-    assert found["display_name"] == "front-door-ann"
-    assert found["path"] == "auth/front/door/login/ann"
-    assert found["bound_cidrs"] == ["127.0.0.0/8"]
+    details = await door.lookup(auth["client_token"])
+    assert details["display_name"] == "front-door-ann"
+    assert details["path"] == "auth/front/door/login/ann"
+    assert details["bound_cidrs"] == ["127.0.0.0/8"]
     with pytest.raises(PermissionDenied):
         await door.call("read", "auth/token/lookup-self", token=auth["client_token"], remote_address="10.0.0.1")
 
@@ -96,7 +96,7 @@ async def test_mount_and_method_decide_the_kind_of_token(door, mount, method, ki
 
 
 async def test_a_limit_of_uses_applies_where_the_mount_gives_batch_tokens(door):
-    """Roles with a limit may be older than this setting of the mount."""
+    """A role with a use limit may predate the mount's token type setting."""
     await door.call("update", "sys/auth/front/door/tune", {"token_type": "batch"})
     auth = (await enter(door, num_uses=1)).auth
     assert (auth["token_type"], auth["num_uses"]) == ("service", 1)
@@ -132,7 +132,7 @@ async def test_a_renewal_asks_the_method(door):
     assert (await door.call("update", "auth/token/renew-self", token=token)).auth["lease_duration"] == 2 * HOUR
     door.clock.advance(HOUR)
     response = await door.call("update", "auth/token/renew-self", {"increment": "5h"}, token=token)
-    assert response.auth["lease_duration"] == 3 * HOUR - 1800 - HOUR  # three hours after the login at the latest
+    assert response.auth["lease_duration"] == 3 * HOUR - 1800 - HOUR  # At most three hours after the login.
     Door.renewed = {"period": 120}
     assert (await door.call("update", "auth/token/renew-self", token=token)).auth["lease_duration"] == 120
     assert (await door.lookup(token))["period"] == 120

@@ -1,4 +1,4 @@
-"""``auth/token``: what is given to whom, and above all what is not."""
+"""``auth/token``: which tokens a caller can create, with a focus on preventing privilege escalation."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, Permi
 from caveau.server.requests.wrapping import WRAPPING_POLICY
 from caveau.tests.server.harness import Server, SlowStore
 
-# May do everything with tokens and roles that needs no sudo.
+# Allows the token operations that do not require sudo.
 MAKER = """
 path "auth/token/create" { capabilities = ["create", "update"] }
 path "auth/token/create-orphan" { capabilities = ["create", "update"] }
@@ -38,7 +38,7 @@ async def policies(server, token):
     return list((await server.lookup(token))["policies"])
 
 
-# More than the creator has
+# Privilege escalation
 
 
 @pytest.mark.parametrize(
@@ -95,17 +95,17 @@ async def test_sudo_gives_any_policy_but_root(server, maker):
     assert (await server.lookup(await server.token(by=sudo, no_parent=True)))["orphan"]
     assert (await server.lookup(await server.token(by=sudo, period="1h")))["period"] == 3600
     assert await server.token(by=sudo, id="my-own") == "my-own"
-    for wanted in (["root"], ["default", " ROOT"], [WRAPPING_POLICY]):
+    for requested in (["root"], ["default", " ROOT"], [WRAPPING_POLICY]):
         with pytest.raises(InvalidRequest):
-            await server.token(wanted, by=sudo)
+            await server.token(requested, by=sudo)
 
 
 async def test_a_root_token_that_ends_gives_none_that_does_not(server):
-    ending = await server.token(["root"], ttl="1h")
+    expiring = await server.token(["root"], ttl="1h")
     for at in ("auth/token/create", "auth/token/create-orphan", await role(server, "open")):
-        for wanted in ({}, {"policies": ["root"]}, {"ttl": 0}, {"no_parent": True}):
+        for params in ({}, {"policies": ["root"]}, {"ttl": 0}, {"no_parent": True}):
             with pytest.raises(InvalidRequest, match="expiring root tokens"):
-                await server.call("update", at, wanted, ending)
+                await server.call("update", at, params, expiring)
 
 
 @pytest.mark.parametrize("fields", [{"num_uses": 5}, {"type": "batch"}])
@@ -129,15 +129,15 @@ async def test_texts_that_a_token_may_not_have(server, text):
         await server.token(["default"], id=text)
 
 
-# Through a role
+# Token roles
 
 
 async def test_roles_without_lists_give_what_their_user_has(server, maker):
     at = await role(server, "open")
     assert await policies(server, await server.token(by=maker, at=at)) == ["default", "maker"]
-    for wanted in ({"policies": ["secret"]}, {"policies": ["root"]}, {"id": "chosen"}, {"period": "1h"}):
+    for params in ({"policies": ["secret"]}, {"policies": ["root"]}, {"id": "chosen"}, {"period": "1h"}):
         with pytest.raises(InvalidRequest):
-            await server.call("update", at, wanted, maker)
+            await server.call("update", at, params, maker)
 
 
 async def test_a_role_decides_about_orphans_and_its_user_does_not(server, maker):
@@ -234,8 +234,8 @@ async def test_the_stricter_limit_of_role_and_request_applies(server, maker, fie
         with pytest.raises(InvalidRequest):
             await server.token(by=maker, at=at, **asked)
         return
-    found = await server.lookup(await server.token(by=maker, at=at, **asked))
-    assert {key: found.get(key) for key in shown} == shown
+    details = await server.lookup(await server.token(by=maker, at=at, **asked))
+    assert {key: details.get(key) for key in shown} == shown
 
 
 async def test_the_period_of_a_batch_token_is_its_lifetime(server):
@@ -246,19 +246,20 @@ async def test_the_period_of_a_batch_token_is_its_lifetime(server):
 
 async def test_the_shorter_period_of_role_and_request_applies(server):
     at = await role(server, "r", token_period="1h")
-    for asked, period in (("2h", 3600), ("30m", 1800)):
-        response = await server.call("update", at, {"policies": ["default"], "period": asked})
+    for requested, period in (("2h", 3600), ("30m", 1800)):
+        response = await server.call("update", at, {"policies": ["default"], "period": requested})
         assert f"using the lesser value of {period} seconds" in response.warnings[0]
         assert (await server.lookup(response.auth["client_token"]))["period"] == period
 
 
 async def test_a_renewal_gives_the_period_that_the_role_has_by_then(server):
     at = await role(server, "r", token_period="1h")
-    tokens = [await server.token(["default"], at=at, **asked) for asked in ({}, {"period": "30m"})]
-    for period, given in ((7200, (7200, 1800)), (1200, (1200, 1200))):  # never more than the request has asked for
+    tokens = [await server.token(["default"], at=at, **params) for params in ({}, {"period": "30m"})]
+    # Never more than the period requested at creation.
+    for period, expected in ((7200, (7200, 1800)), (1200, (1200, 1200))):
         await role(server, "r", token_period=period)
         renewed = [await server.call("update", "auth/token/renew-self", token=token) for token in tokens]
-        assert tuple(each.auth["lease_duration"] for each in renewed) == given
+        assert tuple(response.auth["lease_duration"] for response in renewed) == expected
     await role(server, "r", token_period=0)
     server.clock.advance(1000)
     maximum = int(server.core.config.max_lease_ttl)
@@ -276,14 +277,14 @@ async def test_a_batch_token_is_bound_to_addresses_too(server, maker):
 async def test_a_role_is_shown_as_it_was_written(server):
     await role(server, "r", period="1h", explicit_max_ttl="2h", bound_cidrs="127.0.0.1/32,10.0.0.0/8",
                allowed_policies=["B", "a", "a"], allowed_entity_aliases=["Me"])  # fmt: skip
-    shown = (await server.call("read", "auth/token/roles/r")).data
-    assert (shown["token_period"], shown["period"], shown["explicit_max_ttl"]) == (3600, 3600, 7200)
-    assert list(shown["bound_cidrs"]) == ["127.0.0.1", "10.0.0.0/8"] == list(shown["token_bound_cidrs"])
-    assert (list(shown["allowed_policies"]), list(shown["allowed_entity_aliases"])) == (["a", "b"], ["me"])
+    stored = (await server.call("read", "auth/token/roles/r")).data
+    assert (stored["token_period"], stored["period"], stored["explicit_max_ttl"]) == (3600, 3600, 7200)
+    assert list(stored["bound_cidrs"]) == ["127.0.0.1", "10.0.0.0/8"] == list(stored["token_bound_cidrs"])
+    assert (list(stored["allowed_policies"]), list(stored["allowed_entity_aliases"])) == (["a", "b"], ["me"])
     await role(server, "r", token_period="3h", token_bound_cidrs="")
-    shown = (await server.call("read", "auth/token/roles/r")).data
-    assert (shown["token_period"], shown["period"], shown["explicit_max_ttl"]) == (10800, 0, 7200)
-    assert not {"bound_cidrs", "token_bound_cidrs", "token_num_uses"} & shown.keys()
+    stored = (await server.call("read", "auth/token/roles/r")).data
+    assert (stored["token_period"], stored["period"], stored["explicit_max_ttl"]) == (10800, 0, 7200)
+    assert not {"bound_cidrs", "token_bound_cidrs", "token_num_uses"} & stored.keys()
     assert (await server.call("list", "auth/token/roles")).data == {"keys": ["r"]}
     await server.call("delete", "auth/token/roles/r")
     with pytest.raises(NotFound):
@@ -376,7 +377,7 @@ async def test_tokens_that_are_not_renewed(server, fields):
 
 
 async def test_a_renewal_does_not_give_uses_back(server):
-    """A limited token's requests run side by side: none may write back what it read of the token before."""
+    """Requests with a use-limited token run concurrently, so none may write back a stale use count."""
     server = await Server(SlowStore()).start()
     token = await server.token(["default"], num_uses=40, ttl="1h")
 
@@ -414,19 +415,19 @@ async def test_a_renewal_does_not_bring_a_revoked_token_back(fields):
 
 @pytest.mark.parametrize("at", ["auth/token/create", "auth/token/create-orphan"])
 async def test_no_child_is_born_to_a_revoked_token(at):
-    """Whichever comes first: a child that its parent's revocation did not see would live on."""
+    """In either order, a child that its parent's revocation missed would remain valid."""
     for delay in range(30):
         server = await Server(SlowStore()).start()
         await server.policy("maker", MAKER)
         parent = await server.token(["maker"])
 
-        async def bear(server=server, parent=parent, delay=delay):
+        async def create_child(server=server, parent=parent, delay=delay):
             for _ in range(delay):
                 await asyncio.sleep(0)
             return await server.token(by=parent, at=at)
 
         child, _ = await asyncio.gather(
-            bear(), server.call("update", "auth/token/revoke", {"token": parent}), return_exceptions=True
+            create_child(), server.call("update", "auth/token/revoke", {"token": parent}), return_exceptions=True
         )
         if isinstance(child, str) and at == "auth/token/create":
             assert not await server.alive(child)
@@ -483,18 +484,18 @@ async def test_accessors_are_listed_to_who_has_sudo(server):
 
 async def test_lookups_show_how_a_token_was_created(server):
     token = await server.token(["default"], meta={"a": "b"}, display_name="my name!", ttl="1h")
-    shown = await server.lookup(token)
-    assert (shown["display_name"], shown["meta"], shown["id"]) == ("token-my-name", {"a": "b"}, token)
-    assert (shown["ttl"], shown["creation_ttl"], shown["orphan"], shown["path"]) == (3600, 3600, False,
+    details = await server.lookup(token)
+    assert (details["display_name"], details["meta"], details["id"]) == ("token-my-name", {"a": "b"}, token)
+    assert (details["ttl"], details["creation_ttl"], details["orphan"], details["path"]) == (3600, 3600, False,
                                                                                    "auth/token/create")  # fmt: skip
     created = await server.call("update", "auth/token/create", {"policies": ["no-such-policy"]})
     assert 'Policy "no-such-policy" does not exist' in created.warnings
 
 
 async def test_a_root_token_of_the_server_has_no_lease_to_tell_of(server):
-    made, created = await server.lookup(server.root), await server.lookup(await server.token(["root"]))
-    assert created.keys() - made.keys() == {"issue_time", "renewable"}
-    assert (made["path"], made["display_name"], made["ttl"], made["expire_time"]) == (
+    initial, created = await server.lookup(server.root), await server.lookup(await server.token(["root"]))
+    assert created.keys() - initial.keys() == {"issue_time", "renewable"}
+    assert (initial["path"], initial["display_name"], initial["ttl"], initial["expire_time"]) == (
         "auth/token/root",
         "root",
         0,

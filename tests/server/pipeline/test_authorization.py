@@ -1,4 +1,4 @@
-"""Authentication and authorization of a request, and what the audit log is told about them."""
+"""Authentication and authorization of a request, and what is passed to the audit log."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def route(**flags):
 
 @pytest.fixture
 async def request_for(server):
-    """Create a request of a token with ``RULES``, whose policies are loaded."""
+    """A factory for requests by a token with ``RULES``, with the policies already loaded."""
     await server.policy("p", RULES)
     tenant = server.tenant
     token = await tenant.tokens.lookup(tenant.store, await server.token(["p"]))
@@ -163,12 +163,16 @@ async def test_a_missing_route_is_revealed_only_to_callers_whose_policies_cover_
 async def test_a_request_is_held_until_its_factors_are_approved(request_for):
     authorization.authorize(await request_for("read", "held"), route())
     request = await request_for("read", "held")
-    with pytest.raises(NeedsApproval) as held:
+    with pytest.raises(NeedsApproval) as excinfo:
         authorization.authorize(request, route(sudo=True))
     audit = request.incoming.outcome.audit
     assert (audit.request, audit.decision.path, request.decision) == (request, "held", None)
-    assert (held.value.token, held.value.factors, held.value.ttl) == (request.token, audit.decision.control.sudo, 60)
-    authorization.authorize(await request_for("read", "held", approved=held.value.factors), route(sudo=True))
+    assert (excinfo.value.token, excinfo.value.factors, excinfo.value.ttl) == (
+        request.token,
+        audit.decision.control.sudo,
+        60,
+    )
+    authorization.authorize(await request_for("read", "held", approved=excinfo.value.factors), route(sudo=True))
 
 
 @pytest.mark.parametrize(("given", "used"), [(None, 2), (0, 2), ("0", 2), (1, 1), ("many", "many")])
@@ -268,7 +272,7 @@ async def test_pages_of_a_filtered_list_do_not_depend_on_hidden_names(server, op
 
 @pytest.fixture
 async def filtered_page(server, request_for):
-    """Authorize a list request with a filter. Returns the parameters for its handler, and the keys for the client."""
+    """A function that authorizes a filtered list request and returns the handler's parameters and the filtered keys."""
     rule = 'path "f/*" { capabilities = ["read", "list"] list_scan_response_keys_filter_path = "{{.path}}{{.key}}" }'
     await server.policy("p", rule)
 

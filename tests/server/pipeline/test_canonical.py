@@ -9,7 +9,7 @@ from caveau.server.mounts import plugins
 from caveau.server.pipeline import pipeline
 from caveau.server.sys import moves
 
-plugins.load("audit", "file")  # importing reads files, which no test may do on the event loop
+plugins.load("audit", "file")  # Importing reads files, which tests must not do on the event loop.
 
 
 @pytest.fixture
@@ -20,7 +20,9 @@ async def server(server):
 
 
 async def token_with(server, **rules):
-    """Create a token. ``rules`` has lists of paths by capability."""
+    """Create a token. Each keyword is a set of capabilities joined by ``_``, and its value lists the paths that get
+    them.
+    """
     text = "\n".join(
         f"path {json.dumps(path)} {{ capabilities = {json.dumps(words.split('_'))} }}"
         for words, paths in rules.items()
@@ -30,8 +32,8 @@ async def token_with(server, **rules):
     return await server.token(["test"])
 
 
-async def log_in(server, name="Ann", **incoming):
-    return await server.call("update", f"auth/userpass/login/{name}", {"password": "pw"}, "", **incoming)
+async def log_in(server, name="Ann", **request_fields):
+    return await server.call("update", f"auth/userpass/login/{name}", {"password": "pw"}, "", **request_fields)
 
 
 @pytest.mark.advisory("HCSEC-2026-43", "CVE-2026-89322")
@@ -76,9 +78,9 @@ async def test_a_rule_for_a_directory_does_not_cover_the_object_of_the_same_name
 async def test_a_rule_in_another_spelling_applies_to_the_canonical_name(server, rule, path):
     token = await token_with(server, read=[rule])
     assert (await server.call("read", path, token=token)).data
-    question = {"path": path.rstrip("/"), "token": token}
-    assert (await server.call("update", "sys/capabilities", question)).data["capabilities"] == ["read"]
-    assert (await server.call("update", "sys/internal/acl/explain", question)).data["allowed"]
+    params = {"path": path.rstrip("/"), "token": token}
+    assert (await server.call("update", "sys/capabilities", params)).data["capabilities"] == ["read"]
+    assert (await server.call("update", "sys/internal/acl/explain", params)).data["allowed"]
     with pytest.raises(PermissionDenied):
         await server.call("read", path, token=await token_with(server, read=["*"], deny=[rule]))
 
@@ -146,7 +148,7 @@ async def test_an_ldap_mount_with_case_sensitive_names_keeps_them_apart(server):
     )
     await server.call("update", "auth/ldap/users/Ann", {}, token)
     assert (await server.call("list", "auth/ldap/users")).data["keys"] == ["Ann"]
-    for path in ("auth/ldap/users/ann", "auth/ldap/groups/Ops"):  # the directory itself ignores letter case
+    for path in ("auth/ldap/users/ann", "auth/ldap/groups/Ops"):  # The LDAP directory itself is case-insensitive.
         with pytest.raises(PermissionDenied):
             await server.call("update", path, {}, token)
 

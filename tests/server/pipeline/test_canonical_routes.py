@@ -1,7 +1,7 @@
 """Tries every spelling of a name on every route of the route table.
 
-A token may do everything, except with the object called ``probe``. No other spelling may reach that object, so a
-handler that normalizes a name itself, after the policies have seen it, fails these tests.
+The test token is allowed everything except access to the object named ``probe``. No other spelling may reach that
+object, so these tests fail if a handler normalizes a name itself, after the ACL check.
 """
 
 import json
@@ -15,7 +15,7 @@ from caveau.server.mounts import plugins
 from caveau.storage.store import Store, Transaction
 from caveau.tests.server.harness import Server
 
-for device in plugins.installed("audit"):  # importing reads files, which no test may do on the event loop
+for device in plugins.installed("audit"):  # Importing reads files, which tests must not do on the event loop.
     plugins.load("audit", device)
 
 NAME, DENIED = "probe", "denied"
@@ -79,7 +79,7 @@ async def deny(server, op, path):
 
 
 async def attempt(server, op, path, token=None):
-    """Send a request, and return the data of its response. It is enough that the request gets as far as it can."""
+    """Send a request and return its response data, ``DENIED`` if access is denied, or None on any other error."""
     before = IN_REQUEST.set(True)
     try:
         return (await server.call(op, path, {} if op in ("read", "list", "scan") else BODY, token)).data

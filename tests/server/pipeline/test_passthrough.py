@@ -1,4 +1,4 @@
-"""What an engine receives of the caller's credentials, and where it may return ``auth``."""
+"""Which of the caller's credentials an engine receives, and which routes may return ``auth``."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ HEADERS = ("Authorization", "Cookie", "X-Other", "X-Vault-MFA", "X-Vault-Token")
 
 
 class Curious(Engine):
-    """Shows its headers, and returns ``auth`` with and without a token."""
+    """Echoes the request headers, and returns ``auth`` from both a login route and an authenticated route."""
 
     @read("headers")
     async def headers(self, req: Request, p: NoParams) -> Response:
-        """Show the headers."""
+        """Return the request headers."""
         return Response(data=dict(req.headers))
 
     @read("public-headers", auth=False)
     async def public_headers(self, req: Request, p: NoParams) -> Response:
-        """Show the headers."""
+        """Return the request headers, without requiring a token."""
         return Response(data=dict(req.headers))
 
     @update("login", auth=False)
@@ -34,7 +34,7 @@ class Curious(Engine):
 
     @update("role")
     async def role(self, req: Request, p: NoParams) -> Response:
-        """Return a token where none is expected."""
+        """Return ``auth`` from a route that is not a login."""
         return Response(auth=Auth(["admin"]))
 
 

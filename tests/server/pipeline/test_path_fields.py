@@ -1,4 +1,4 @@
-"""A field that names the optional end of a path is honoured, and the request is authorized for the full path."""
+"""A body field can supply the optional last part of a path, and the request is then authorized for the full path."""
 
 from __future__ import annotations
 

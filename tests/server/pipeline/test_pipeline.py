@@ -1,4 +1,4 @@
-"""One request's way: token, route, policy, engine, commit; and what happens when others are on the way too."""
+"""The request pipeline (authentication, routing, ACL check, engine, commit), including concurrent requests."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server, SlowStore
 
 
-async def outcome(server: Server, op: str, path: str, data=None, token=None, **incoming) -> tuple[int, str]:
-    """Status and text of a request that fails, or 200 and nothing."""
+async def outcome(server: Server, op: str, path: str, data=None, token=None, **request_fields) -> tuple[int, str]:
+    """Return the status and error message of a request, or ``(200, "")`` if it succeeds."""
     try:
-        await server.call(op, path, data, token, **incoming)
+        await server.call(op, path, data, token, **request_fields)
     except CaveauError as error:
         return error.status, str(error)
     return 200, ""
@@ -33,15 +33,15 @@ async def outcome(server: Server, op: str, path: str, data=None, token=None, **i
 
 @pytest.fixture
 async def slow():
-    """A server on a store on which everything takes a while."""
-    made = await Server(SlowStore()).start(("kv-v1", "kv-v2"))
-    yield made
-    await made.core.stop()
+    """A server whose store yields to the event loop on every access."""
+    instance = await Server(SlowStore()).start(("kv-v1", "kv-v2"))
+    yield instance
+    await instance.core.stop()
 
 
 INVALID = "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"
 
-# What policy lets through
+# Authorization
 
 CAPABILITIES = {
     "read": "read", "create": "update", "update": "update", "delete": "delete", "list": "list", "patch": "patch",
@@ -91,11 +91,11 @@ async def test_sudo_paths_need_sudo(server):
 
 
 async def test_a_refusal_does_not_show_whether_something_exists(server):
-    """There or not, mounted or not, right or wrong: the answers to who may not ask are the same."""
+    """An unauthorized caller gets the same response whether or not the mount and path exist or the body is valid."""
     await server.call("update", "kv-v1/there", {"x": 1})
     await server.call("update", "kv-v2/data/there", {"data": {"x": 1}})
     weak = await server.token(["default"])
-    for token, told in ((weak, "1 error occurred:\n\t* permission denied\n\n"), ("", "permission denied"),
+    for token, message in ((weak, "1 error occurred:\n\t* permission denied\n\n"), ("", "permission denied"),
                         ("garbage", INVALID)):  # fmt: skip
         for op, path, body in (
             ("read", "kv-v1/there", None), ("read", "kv-v1/absent", None), ("read", "kv-v2/data/there", None),
@@ -107,7 +107,7 @@ async def test_a_refusal_does_not_show_whether_something_exists(server):
             ("update", "auth/token/roles/x", {"orphan": "x"}), ("update", "auth/token/create", {"num_uses": "x"}),
             ("read", "auth/none/x", None), ("header", "kv-v1/there", None), ("scan", "kv-v1/", None),
         ):  # fmt: skip
-            assert await outcome(server, op, path, body, token) == (403, told), (op, path)
+            assert await outcome(server, op, path, body, token) == (403, message), (op, path)
     assert (await server.call("read", "kv-v2/data/there")).data["metadata"]["version"] == 1
 
 
@@ -125,9 +125,9 @@ async def test_public_paths_ignore_invalid_tokens(server):
     expired = await server.token(["default"], ttl="1h")
     spent = await server.token(["default"], num_uses=1)
     await server.call("read", "auth/token/lookup-self", token=spent)
-    elsewhere = await server.token(["default"], at=await _far_role(server))
+    cidr_bound = await server.token(["default"], at=await _far_role(server))
     server.clock.advance(7200)
-    for token in ("", "garbage", "hvb.garbage", "hvs." + "x" * 24, "\udcff", expired, spent, elsewhere):
+    for token in ("", "garbage", "hvb.garbage", "hvs." + "x" * 24, "\udcff", expired, spent, cidr_bound):
         for path in ("sys/health", "sys/seal-status"):
             assert (await server.call("read", path, token=token)).data
         if token:
@@ -136,17 +136,20 @@ async def test_public_paths_ignore_invalid_tokens(server):
 
 
 async def test_vaults_agent_learns_that_it_must_log_in_again(server):
-    """It looks for the words "invalid token". A new one would not help it if only its address is wrong."""
+    """Vault Agent looks for the words "invalid token". They are omitted if only the address is wrong, because a new
+    token would not help.
+    """
     revoked, spent = await server.token(["default"]), await server.token(["default"], num_uses=1)
     await server.call("update", "auth/token/revoke", {"token": revoked})
     await server.call("read", "auth/token/lookup-self", token=spent)
-    elsewhere = await server.token(["default"], at=await _far_role(server))
-    for token, told in ((revoked, INVALID), (spent, INVALID), (elsewhere, "permission denied")):
+    cidr_bound = await server.token(["default"], at=await _far_role(server))
+    for token, message in ((revoked, INVALID), (spent, INVALID), (cidr_bound, "permission denied")):
         for path in ("auth/token/lookup-self", "kv-v1/x", "no/such/path", "sys/internal/ui/mounts"):
-            assert await outcome(server, "read", path, token=token) == (403, told), path
+            assert await outcome(server, "read", path, token=token) == (403, message), path
 
 
 async def _far_role(server: Server) -> str:
+    """Create a role that is bound to a CIDR other than the client's, and return its token creation path."""
     await server.call("update", "auth/token/roles/far", {"token_bound_cidrs": "10.0.0.0/8"})
     return "auth/token/create/far"
 
@@ -185,11 +188,11 @@ async def test_no_limit_gets_round_the_policys(server, path, limit):
         assert len(response.data["keys"]) <= 3
 
 
-# Side by side
+# Concurrency
 
 
 async def test_concurrent_patches_lose_nothing(slow):
-    """Each request runs again until what it read is what it changes."""
+    """A request is retried until it commits without a conflict."""
     await slow.call("update", "kv-v2/data/n", {"data": {"start": 0}})
     await asyncio.gather(*(slow.call("patch", "kv-v2/data/n", {"data": {f"k{i}": i}}) for i in range(40)))
     read = await slow.call("read", "kv-v2/data/n")
@@ -218,8 +221,8 @@ async def test_a_counter_by_check_and_set_counts_every_success(slow):
 
 async def test_only_one_of_many_creates_what_must_be_new(slow):
     body = {"data": {"x": 1}, "options": {"cas": 0}}
-    found = await asyncio.gather(*(outcome(slow, "update", "kv-v2/data/new", body) for _ in range(20)))
-    assert sorted(status for status, _ in found) == [200] + [400] * 19
+    results = await asyncio.gather(*(outcome(slow, "update", "kv-v2/data/new", body) for _ in range(20)))
+    assert sorted(status for status, _ in results) == [200] + [400] * 19
 
 
 class GatedStore(InmemStore):
@@ -238,11 +241,11 @@ class GatedStore(InmemStore):
 
 @pytest.fixture
 async def gated():
-    """A server that holds requests for ``kv-v1/gate``, once past their token, until ``store.opened`` is set."""
-    made = await Server(GatedStore()).start(("kv-v1",))
-    await made.policy("p", 'path "kv-v1/*" { capabilities = ["create", "update"] }')
-    yield made
-    await made.core.stop()
+    """A server that blocks requests for ``kv-v1/gate`` after authentication, until ``store.opened`` is set."""
+    instance = await Server(GatedStore()).start(("kv-v1",))
+    await instance.policy("p", 'path "kv-v1/*" { capabilities = ["create", "update"] }')
+    yield instance
+    await instance.core.stop()
 
 
 @pytest.mark.parametrize("fields", [{}, {"num_uses": 5}, {"num_uses": 1}])
@@ -251,7 +254,8 @@ async def test_nothing_is_written_by_a_token_that_was_revoked_meanwhile(gated, f
     accessor = (await gated.lookup(token))["accessor"]
     write = asyncio.create_task(gated.call("update", "kv-v1/gate", {"a": 1}, token))
     await gated.store.reached.wait()
-    if fields.get("num_uses") == 1:  # spent, and so nobody's but this request's: revoked by its key
+    # The token is used up and can no longer be looked up, so revoke it by its storage key.
+    if fields.get("num_uses") == 1:
         await gated.tenant.store.run(lambda txn: gated.tenant.tokens.trees.revoke(txn, gated.tenant.tokens.hash(token)))
     else:
         await gated.call("update", "auth/token/revoke-accessor", {"accessor": accessor})
@@ -289,7 +293,7 @@ async def test_a_last_use_is_answered_though_sealing_keeps_its_token_from_being_
 
 
 async def test_a_wrapped_answer_is_given_once(slow):
-    """By its own token, and by others that name it, all at the same time."""
+    """The wrapping token is used concurrently as the client token and in the bodies of other requests."""
     for delay in range(12):
         wrapped = await slow.call("update", "sys/wrapping/wrap", {"x": 1}, wrap_ttl=60.0)
         token = wrapped.wrap_info.token
@@ -299,11 +303,11 @@ async def test_a_wrapped_answer_is_given_once(slow):
                 await asyncio.sleep(0)
             return await outcome(slow, "update", "sys/wrapping/unwrap", data, by)
 
-        found = await asyncio.gather(
+        results = await asyncio.gather(
             unwrap(0, {}, token), unwrap(delay, {"token": token}, None), unwrap(delay // 2, {"token": token}, None)
         )
-        assert [status for status, _ in found].count(200) == 1, (delay, found)
-        assert all(status in (200, 400, 403) for status, _ in found)
+        assert [status for status, _ in results].count(200) == 1, (delay, results)
+        assert all(status in (200, 400, 403) for status, _ in results)
 
 
 async def test_a_wrapped_response_contains_no_data(server):
@@ -321,7 +325,7 @@ async def test_a_wrapped_response_contains_no_data(server):
 
 
 async def test_requests_in_flight_when_the_server_seals_end_with_503_or_are_done(slow):
-    """Whatever the moment: no internal errors, and nothing half done."""
+    """Sealing at any moment causes no internal errors and no partial writes."""
     requests = [
         ("update", "kv-v2/data/x", {"data": {"a": 1}}), ("read", "kv-v2/data/old", None), ("list", "kv-v1", None),
         ("update", "auth/token/create", {"policies": ["default"]}), ("update", "cubbyhole/a", {"x": 1}),
@@ -346,8 +350,8 @@ async def test_requests_in_flight_when_the_server_seals_end_with_503_or_are_done
                 await asyncio.sleep(0)
             await slow.seal()
 
-        *found, _ = await asyncio.gather(*calls, seal())
-        assert not [(status, text) for status, text in found if status >= 500 and status != 503], delay
+        *results, _ = await asyncio.gather(*calls, seal())
+        assert not [(status, text) for status, text in results if status >= 500 and status != 503], delay
         assert await outcome(slow, "read", "sys/mounts") == (503, "Vault is sealed")
         await slow.unseal()
         plain = await slow.plain()
@@ -363,11 +367,11 @@ async def test_requests_in_flight_when_the_server_seals_end_with_503_or_are_done
 
 
 class Interrupted(Engine):
-    """Its request waits for something that sealing ends, in the way that ``end`` says."""
+    """Blocks a request until sealing cancels or fails it, depending on the mount point."""
 
     @read("wait")
     async def wait(self, req, p: NoParams):
-        """Wait."""
+        """Block until the engine is cleaned up."""
         self.waiting = asyncio.get_running_loop().create_future()
         await self.waiting
 
@@ -384,14 +388,14 @@ async def test_a_request_that_fails_because_the_server_is_sealed(server):
     for mount in ("cancels", "fails"):
         await server.call("update", f"sys/mounts/{mount}", {"type": "interrupted"})
         requests.append(asyncio.create_task(outcome(server, "read", f"{mount}/wait")))
-        for _ in range(10):  # until it waits
+        for _ in range(10):  # Let the request reach its wait.
             await asyncio.sleep(0)
     await server.seal()
     assert await asyncio.gather(*requests) == [(503, "Vault is sealed")] * 2
 
 
 async def test_a_request_that_outlives_sealing_and_unsealing_changes_nothing(gated):
-    """What it read may have changed since, and the unsealed server would not see what it writes."""
+    """The data that it read may be stale, and the unsealed server would not see its writes."""
     gated.store.opened.set()
     await gated.call("update", "kv-v1/gate", {"old": 1})
     gated.store.opened.clear()
@@ -418,7 +422,7 @@ async def test_a_sealed_server_refuses_all_requests_in_the_same_way(server):
 
 
 async def test_a_spent_token_stays_spent_when_sealing_kept_it_from_being_removed(server):
-    """Its last use was counted; the removal that follows the request met a sealed barrier."""
+    """The last use was recorded, but the barrier was sealed before the token could be deleted."""
     token = await server.token(["default"], num_uses=1)
     key = server.tenant.tokens.hash(token)
     await server.tenant.store.run(lambda txn: server.tenant.tokens.use(txn, key))
@@ -430,18 +434,18 @@ async def test_a_spent_token_stays_spent_when_sealing_kept_it_from_being_removed
 
 
 async def test_a_request_that_always_conflicts_gives_up(slow):
-    """Another request changes what this one reads, every time: 503, and nothing of it is stored."""
+    """If every attempt conflicts with another write, the request returns 503 and stores nothing."""
 
-    async def meddle(other):
+    async def write_concurrently(other):
         other.put("a", b"x")
 
-    async def always(txn):
+    async def always_conflict(txn):
         await txn.get("a")
-        await slow.tenant.store.run(meddle)
+        await slow.tenant.store.run(write_concurrently)
         txn.put("b", b"y")
 
     with pytest.raises(Unavailable):
-        await slow.tenant.store.run(always)
+        await slow.tenant.store.run(always_conflict)
     assert await slow.tenant.store.get("b") is None
 
 

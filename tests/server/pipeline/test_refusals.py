@@ -1,4 +1,4 @@
-"""A refusal names the missing rule to those who may read their own policies."""
+"""A denial names the missing rule if the caller is allowed to read their own policies."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from caveau.framework.errors import PermissionDenied
 
 
 async def refusal(server, rules: str, op: str, path: str, data=None, **token) -> list[str]:
+    """Send a request that ``rules`` must deny, and return the hints that follow the error message."""
     await server.policy("some", rules)
     holder = await server.token(["some"], **token)
     with pytest.raises(PermissionDenied) as caught:
@@ -61,10 +62,10 @@ async def test_refusals_do_not_tell_what_is_mounted(server):
         ("help", "", None),
         ("help", "keys/x", None),
     ):
-        refusals = {
+        messages = {
             "\n".join(
                 await refusal(server, 'path "none" { capabilities = ["read"] }', op, f"{mount}/{path}", data)
             ).replace(mount, "MOUNT")
             for mount in ("transit", "pki", "kv-v1", "kv-v2", "nothing")
         }
-        assert len(refusals) == 1, (op, path)
+        assert len(messages) == 1, (op, path)

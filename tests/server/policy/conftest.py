@@ -1,4 +1,4 @@
-"""A real OpenBao, one for all of these tests."""
+"""A real OpenBao server, shared by all policy tests."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""Decisions, by the numbers of acl-semantics, and what callers of an ACL rely on."""
+"""ACL decisions and the guarantees that callers rely on. Numbers refer to the items of acl-semantics."""
 
 import tracemalloc
 from types import SimpleNamespace
@@ -15,7 +15,7 @@ def acl(*texts: str, now: float = 0.0) -> ACL:
 
 
 def caps(path: str, *pairs: tuple[str, str]) -> str:
-    """Capabilities on ``path`` under rules given as (path, space-separated capabilities)."""
+    """Return the capabilities on ``path`` under rules given as (path, space-separated capabilities)."""
     text = "\n".join(
         f'path "{rule}" {{ capabilities = [{", ".join(f"{word!r}" for word in words.split())}] }}'.replace("'", '"')
         for rule, words in pairs
@@ -71,13 +71,13 @@ def test_capabilities(path: str, pairs: list[tuple[str, str]], expected: str) ->
 
 @pytest.mark.advisory("GHSA-xp3c-3jw3-4vcr")
 def test_6_a_real_list_asks_for_the_folder() -> None:
-    here = acl('path "a/b/" { capabilities = ["list", "scan"] }')
-    assert here.capabilities("a/b") == ["deny"]
+    compiled = acl('path "a/b/" { capabilities = ["list", "scan"] }')
+    assert compiled.capabilities("a/b") == ["deny"]
     for op in ("list", "scan"):
-        assert here.allow(op, "a/b").allowed
-        assert here.allow(op, "a/b/").allowed
-    assert not here.allow("read", "a/b").allowed
-    # A deny on the folder counts for a list without the slash too (GHSA-xp3c-3jw3-4vcr).
+        assert compiled.allow(op, "a/b").allowed
+        assert compiled.allow(op, "a/b/").allowed
+    assert not compiled.allow("read", "a/b").allowed
+    # A deny on the folder also applies to a list without the trailing slash (GHSA-xp3c-3jw3-4vcr).
     closed = acl('path "a/*" { capabilities = ["list"] }\npath "a/b/*" { capabilities = ["deny"] }')
     assert not closed.allow("list", "a/b").allowed
     assert not closed.allow("list", "a/b/").allowed
@@ -131,10 +131,10 @@ def test_a_decision_names_rule_policies_and_reason() -> None:
     decision = three.allow("read", "a/b", data={"x": 1})
     assert (decision.path, decision.policies, decision.reason) == ("a/*", ("p0", "p1"), "")
     assert three.allow("update", "a/b", data={"x": 1}).policies == ("p1",)
-    refused = three.allow("update", "a/b", data={"secret": "value"})
-    assert (refused.allowed, refused.path, refused.reason) == (False, "a/*", "parameter x is required")
-    refused = three.allow("read", "b")
-    assert (refused.path, refused.policies, refused.reason) == ("b", ("p2",), "the rule does not grant read")
+    denial = three.allow("update", "a/b", data={"secret": "value"})
+    assert (denial.allowed, denial.path, denial.reason) == (False, "a/*", "parameter x is required")
+    denial = three.allow("read", "b")
+    assert (denial.path, denial.policies, denial.reason) == ("b", ("p2",), "the rule does not grant read")
     assert three.allow("read", "c").reason == "no rule for this path"
 
 
@@ -195,7 +195,7 @@ def test_expired_rules_do_not_exist_and_shadow_nothing() -> None:
     ],
 )
 def test_parameters(conditions: str, data: dict[str, Any], expected: bool) -> None:
-    for op in ("create", "read", "update", "patch"):  # 12: query arguments of a read are bound as well
+    for op in ("create", "read", "update", "patch"):  # 12: the query parameters of a read are restricted too
         assert allowed(conditions, data, op) is expected
 
 
@@ -211,7 +211,7 @@ def test_parameters(conditions: str, data: dict[str, Any], expected: bool) -> No
         (["z", " X"], False, True),
         (["z"], False, False),
         ("z,zx", False, False),
-        ([], False, False),  # it could remove a restriction
+        ([], False, False),  # An empty list could remove a restriction.
         ("", False, False),
     ],
 )
@@ -239,7 +239,7 @@ def test_13_merging() -> None:
     for wrap, expected in ((5, False), (10, True), (20, True), (21, False)):
         bounds = ("min_wrapping_ttl = 10 max_wrapping_ttl = 40", "min_wrapping_ttl = 20 max_wrapping_ttl = 20")
         assert merged(*bounds, {}, wrap_ttl=wrap) == {expected}
-    for seconds in (None, 0, 35, 100):  # min over max refuses everything
+    for seconds in (None, 0, 35, 100):  # A minimum above the maximum denies everything.
         assert merged("min_wrapping_ttl = 40", "max_wrapping_ttl = 30", {}, wrap_ttl=seconds) == {False}
 
 
@@ -266,34 +266,34 @@ def test_14_wrapping(bounds: str, wrap_ttl: float | None, expected: bool) -> Non
 
 def test_pagination_limit() -> None:
     limit = "pagination_limit = 3"
-    for asked, expected in (({}, True), ({"limit": 3}, True), ({"limit": "2"}, True), ({"limit": 0}, True),
+    for params, expected in (({}, True), ({"limit": 3}, True), ({"limit": "2"}, True), ({"limit": 0}, True),
                             ({"limit": 4}, False), ({"limit": "4"}, False), ({"limit": -1}, False)):  # fmt: skip
-        assert allowed(limit, asked, "list") is expected
+        assert allowed(limit, params, "list") is expected
     two = acl(*(f'path "a" {{ {ALL} pagination_limit = {n} }}' for n in (3, 2, 0)))
     assert two.allow("list", "a").pagination_limit == 2
     assert two.allow("read", "a", data={"limit": 9}).allowed
 
 
 def test_list_filter_shows_what_may_be_read_or_listed() -> None:
-    here = acl(
+    compiled = acl(
         'path "kv/d" { capabilities = ["list"] list_scan_response_keys_filter_path = "{{.path}}{{ .key }}" }\n'
         'path "kv/d/k" { capabilities = ["read"] }\npath "kv/d/w" { capabilities = ["update"] }\n'
         'path "kv/d/sub" { capabilities = ["list"] }\npath "kv/d/sub2/" { capabilities = ["read"] }'
     )
-    decision = here.allow("list", "kv/d")
+    decision = compiled.allow("list", "kv/d")
     keys = ["k", "w", "x", "sub/", "sub2/"]
-    assert here.visible(decision.filter_path, "kv/d", keys) == ["k", "sub/"]
-    assert here.visible(decision.filter_path, "kv/d/", keys) == ["k", "sub/"]
+    assert compiled.visible(decision.filter_path, "kv/d", keys) == ["k", "sub/"]
+    assert compiled.visible(decision.filter_path, "kv/d/", keys) == ["k", "sub/"]
 
 
 def test_resultant() -> None:
-    here = acl(
+    compiled = acl(
         'path "a" { capabilities = ["update", "patch", "read"] allowed_parameters = { n = [1, "x"] } '
         'required_parameters = ["n"] min_wrapping_ttl = 5 max_wrapping_ttl = "90s" }\n'
         'path "b/*" { capabilities = ["list"] denied_parameters = { n = [] } }\n'
         'path "c" { denied_parameters = { n = [] } }\npath "+/d" { policy = "read" }\npath "*" { policy = "read" }'
     )
-    assert here.resultant() == {
+    assert compiled.resultant() == {
         "exact_paths": {
             "a": {
                 "capabilities": ["read", "update", "patch"],
@@ -341,16 +341,16 @@ def test_grants_under_a_nested_mount() -> None:
 
 
 def test_look_ups_are_remembered_within_bounds() -> None:
-    here = acl('path "a/*" { policy = "read" }')
+    compiled = acl('path "a/*" { policy = "read" }')
     for number in range(5000):
-        assert here.allow("read", f"a/{number}").allowed
-        assert not here.allow("read", f"b/{number}").allowed
-        assert here.allow("read", "a/" + "x" * 300 + str(number)).allowed
-    assert len(here._asked) <= 2048
-    assert max(map(len, here._asked)) <= 256
+        assert compiled.allow("read", f"a/{number}").allowed
+        assert not compiled.allow("read", f"b/{number}").allowed
+        assert compiled.allow("read", "a/" + "x" * 300 + str(number)).allowed
+    assert len(compiled._asked) <= 2048
+    assert max(map(len, compiled._asked)) <= 256
 
 
-QUICK = settings(deadline=None, max_examples=60)  # a busy machine is no failure
+QUICK = settings(deadline=None, max_examples=60)  # No deadline, so that a busy machine does not cause failures.
 
 SEGMENT = st.sampled_from(["a", "b", "ab", "+", "+b", ""])
 PATHS = st.lists(SEGMENT.filter(lambda s: "+" not in s), min_size=1, max_size=4).map("/".join)
@@ -373,9 +373,9 @@ def text_of(pairs: list[tuple[str, set[str]]]) -> str:
 @QUICK
 @given(RULES, PATHS)
 def test_no_more_is_granted_than_some_rule_says(pairs: list[tuple[str, set[str]]], path: str) -> None:
-    found = set(acl(text_of(pairs)).capabilities(path))
-    assert found <= set().union({"deny"}, *(words for _, words in pairs))
-    assert found == {"deny"} or "deny" not in found
+    capabilities = set(acl(text_of(pairs)).capabilities(path))
+    assert capabilities <= set().union({"deny"}, *(words for _, words in pairs))
+    assert capabilities == {"deny"} or "deny" not in capabilities
 
 
 @QUICK
@@ -392,9 +392,9 @@ def test_order_of_rules_and_their_division_into_policies_do_not_matter(
 @given(RULES, PATHS, WORDS)
 def test_an_exact_rule_decides_alone(pairs: list[tuple[str, set[str]]], path: str, words: set[str]) -> None:
     others = [pair for pair in pairs if pair[0].lstrip("/") != path.lstrip("/")]
-    here = acl(text_of([*others, (path.lstrip("/"), words)]))
+    compiled = acl(text_of([*others, (path.lstrip("/"), words)]))
     for op in ("read", "update"):
-        assert here.allow(op, path).allowed == (op in words and "deny" not in words)
+        assert compiled.allow(op, path).allowed == (op in words and "deny" not in words)
 
 
 @QUICK
@@ -402,23 +402,23 @@ def test_an_exact_rule_decides_alone(pairs: list[tuple[str, set[str]]], path: st
 def test_deny_everything_adds_nothing_and_capabilities_agree_with_reads(
     pairs: list[tuple[str, set[str]]], path: str
 ) -> None:
-    here = acl(text_of(pairs))
+    compiled = acl(text_of(pairs))
     for op in ("read", "update", "delete"):
-        if here.allow(op, path).allowed:
-            assert op in here.capabilities(path)
-            assert here.grants_under(path)
-            assert here.grants_under("")
+        if compiled.allow(op, path).allowed:
+            assert op in compiled.capabilities(path)
+            assert compiled.grants_under(path)
+            assert compiled.grants_under("")
 
 
 def test_acls_of_many_entities_share_what_is_the_same_and_nothing_else():
     policy = parse_policy("default", builtin.DEFAULT)
-    who = [SimpleNamespace(id=f"id-{n}", name=f"n{n}", metadata={}, aliases={}, groups=()) for n in range(11)]
-    first = ACL([policy], who[0], now=0)
+    entities = [SimpleNamespace(id=f"id-{n}", name=f"n{n}", metadata={}, aliases={}, groups=()) for n in range(11)]
+    first = ACL([policy], entities[0], now=0)
     tracemalloc.start()
-    others = [ACL([policy], each, now=0) for each in who[1:]]
-    ten, _ = tracemalloc.get_traced_memory()
+    others = [ACL([policy], entity, now=0) for entity in entities[1:]]
+    allocated, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
-    assert ten < 10 * 6000  # the first one takes over 8,000 bytes
+    assert allocated < 10 * 6000  # The first ACL takes over 8,000 bytes.
     assert first.allow("update", "sys/wrapping/wrap") == others[0].allow("update", "sys/wrapping/wrap")
     assert first.allow("read", "identity/entity/id/id-0").allowed
     assert not others[0].allow("read", "identity/entity/id/id-0").allowed

@@ -1,4 +1,4 @@
-"""Decisions about requests to routes, and the other questions that the server asks an ACL."""
+"""ACL decisions for requests to routes, and the other ACL queries that the server makes."""
 
 from types import SimpleNamespace
 from typing import Annotated
@@ -24,9 +24,9 @@ def route(**flags):
     return SimpleNamespace(**{"params": Role, "sudo": False, "any_token": False} | flags)
 
 
-def rule(path, capabilities, more=""):
+def rule(path, capabilities, settings=""):
     words = ", ".join(f'"{word}"' for word in capabilities.split())
-    return f'path "{path}" {{ capabilities = [{words}]\n{more} }}\n'
+    return f'path "{path}" {{ capabilities = [{words}]\n{settings} }}\n'
 
 
 def acl(*texts):
@@ -38,42 +38,42 @@ def control(name="f", controlled="", ttl=0):
     return f'control_group = {{ ttl = {ttl}\nfactor "{name}" {{ {only}\nidentity {{ group_names = ["g"] }} }} }}'
 
 
-def deciders(here, **flags):
-    """Both ways to decide about a request, which must agree for a rule without conditions."""
+def deciders(compiled, **flags):
+    """Return ``decide`` and ``decide_without_body`` as callables. They must agree for a rule without conditions."""
     return [
-        lambda op, path, names=(): here.decide(op, path, route(**flags), names=names),
-        lambda op, path, names=(): here.decide_without_body(op, path, route(**flags), names),
+        lambda op, path, names=(): compiled.decide(op, path, route(**flags), names=names),
+        lambda op, path, names=(): compiled.decide_without_body(op, path, route(**flags), names),
     ]
 
 
 def test_all_fields_of_a_decision():
-    more = 'pagination_limit = 3\nlist_scan_response_keys_filter_path = "{{.key}}"'
-    here = acl(rule("a*", "read scan"), rule("a*", "list sudo", more))
+    settings = 'pagination_limit = 3\nlist_scan_response_keys_filter_path = "{{.key}}"'
+    compiled = acl(rule("a*", "read scan"), rule("a*", "list sudo", settings))
     common = {"conditional": True, "sudo": True, "path": "a*"}
     listing = {"pagination_limit": 3, "filter_path": "{{.key}}", **common}
-    assert here.allow("read", "a") == Decision(True, policies=("p0",), **common)
-    assert here.allow("list", "a") == Decision(True, policies=("p1",), **listing)
-    assert here.allow("scan", "a", data={"limit": 9}) == Decision(True, policies=("p0",), **listing)
+    assert compiled.allow("read", "a") == Decision(True, policies=("p0",), **common)
+    assert compiled.allow("list", "a") == Decision(True, policies=("p1",), **listing)
+    assert compiled.allow("scan", "a", data={"limit": 9}) == Decision(True, policies=("p0",), **listing)
     reason = "the rule does not grant update"
-    assert here.allow("update", "a") == Decision(False, policies=("p0", "p1"), reason=reason, **common)
+    assert compiled.allow("update", "a") == Decision(False, policies=("p0", "p1"), reason=reason, **common)
     assert acl(rule("a", "read"), rule("a", "deny")).allow("read", "a").policies == ("p1",)
-    assert here.sources("a*") == {"p0": ["read", "scan"], "p1": ["list", "sudo"]}
-    assert here.sources("a") == {}
+    assert compiled.sources("a*") == {"p0": ["read", "scan"], "p1": ["list", "sudo"]}
+    assert compiled.sources("a") == {}
     assert acl(rule("a", "list")).allow("list", "a") == Decision(True, path="a", policies=("p0",))
 
 
 def test_a_route_can_require_sudo_or_be_open_to_tokens_without_a_rule():
-    here = acl(rule("a", "read") + rule("b", "read sudo") + rule("c", "deny"))
+    compiled = acl(rule("a", "read") + rule("b", "read sudo") + rule("c", "deny"))
     for flags, expected in [({}, "ab"), ({"sudo": True}, "b"), ({"any_token": True}, "abd")]:
-        for decide in deciders(here, **flags):
+        for decide in deciders(compiled, **flags):
             assert [decide("read", path).allowed for path in "abcd"] == [path in expected for path in "abcd"]
             assert decide("help", "b").reason == "unknown operation"
-    for decide in deciders(here, sudo=True):
+    for decide in deciders(compiled, sudo=True):
         assert decide("read", "a").reason == "the path requires sudo, which the rule does not grant"
         assert decide("read", "d").reason == "no rule for this path"
     for decide in deciders(ROOT, sudo=True):
         assert decide("read", "d").root
-    assert here.decide("read", "a", None).allowed
+    assert compiled.decide("read", "a", None).allowed
 
 
 @pytest.mark.parametrize(
@@ -94,13 +94,13 @@ def test_a_route_can_require_sudo_or_be_open_to_tokens_without_a_rule():
     ],
 )
 def test_conditions_apply_once_the_body_is_known(more, request_, reason):
-    here = acl(rule("a/*", "read") + rule("a/b", "read", more))
+    compiled = acl(rule("a/*", "read") + rule("a/b", "read", more))
     for path in ("a/b", "a//b", "a/b/"):
-        decision = here.decide("read", path, route(), **request_)
+        decision = compiled.decide("read", path, route(), **request_)
         assert (decision.allowed, decision.reason, decision.path) == (not reason, reason, "a/b")
-    assert here.allow("read", "a/b", **request_).reason == reason
-    assert here.decide_without_body("read", "a/b", route()).allowed
-    assert (here.always_allows("read", "a/b"), here.always_allows("read", "a/c")) == (False, True)
+    assert compiled.allow("read", "a/b", **request_).reason == reason
+    assert compiled.decide_without_body("read", "a/b", route()).allowed
+    assert (compiled.always_allows("read", "a/b"), compiled.always_allows("read", "a/c")) == (False, True)
 
 
 @pytest.mark.parametrize(
@@ -124,9 +124,9 @@ def test_conditions_apply_once_the_body_is_known(more, request_, reason):
     ],
 )
 def test_conditions_also_apply_to_the_parameters_as_the_engine_reads_them(more, data, allowed):
-    here = acl(rule("a/*", "update") + rule("a/b", "update", more + "\nmin_wrapping_ttl = 1"))
+    compiled = acl(rule("a/*", "update") + rule("a/b", "update", more + "\nmin_wrapping_ttl = 1"))
     for path in ("a/b", "a//b"):
-        decision = here.decide("update", path, route(), data=data, wrap_ttl=1)
+        decision = compiled.decide("update", path, route(), data=data, wrap_ttl=1)
         assert (decision.allowed, "parameter" in decision.reason) == (allowed, not allowed)
 
 
@@ -163,115 +163,115 @@ def test_values_of_parameters(values, value, allowed, denied):
 
 
 def test_a_limit_is_checked_only_if_the_rule_has_one_and_it_is_a_number():
-    here = acl(rule("a", "list", "pagination_limit = 1") + rule("b", "list", 'required_parameters = ["n"]'))
-    assert here.allow("list", "a", data={"limit": 2}).reason == "limit is above the rule's pagination_limit"
-    assert here.allow("list", "a", data={"limit": "many"}).allowed
-    assert here.allow("list", "b", data={"limit": 2}).allowed
+    compiled = acl(rule("a", "list", "pagination_limit = 1") + rule("b", "list", 'required_parameters = ["n"]'))
+    assert compiled.allow("list", "a", data={"limit": 2}).reason == "limit is above the rule's pagination_limit"
+    assert compiled.allow("list", "a", data={"limit": "many"}).allowed
+    assert compiled.allow("list", "b", data={"limit": 2}).allowed
 
 
 def test_merged_rules_keep_the_restrictions_of_each():
     first, second = (f'denied_parameters = {{ {name} = ["{value}"] }}' for name, value in ("ax", "by"))
-    here = acl(rule("a", "read", first), rule("a", "read", second), rule("a", "read", first.replace("x", "z")))
-    assert [here.allow("read", "a", data={name: value}).allowed for name, value in ("ax", "az", "by", "ay")] == [
+    compiled = acl(rule("a", "read", first), rule("a", "read", second), rule("a", "read", first.replace("x", "z")))
+    assert [compiled.allow("read", "a", data={name: value}).allowed for name, value in ("ax", "az", "by", "ay")] == [
         False, False, False, True,
     ]  # fmt: skip
-    here = acl(rule("a", "read", "min_wrapping_ttl = 20"), rule("a", "read", "min_wrapping_ttl = 10"))
-    assert here.allow("read", "a", wrap_ttl=10).allowed
+    compiled = acl(rule("a", "read", "min_wrapping_ttl = 20"), rule("a", "read", "min_wrapping_ttl = 10"))
+    assert compiled.allow("read", "a", wrap_ttl=10).allowed
 
 
 def test_the_approvals_that_an_operation_needs():
     texts = [control("reads", "read", 20), control("sudo", "sudo", 10), ""]
-    here = acl(*(rule("a", "read update sudo", text) for text in texts), rule("b", "read", control("all")))
-    reads, sudo = here.allow("read", "a").control.of(sudo=True)
+    compiled = acl(*(rule("a", "read update sudo", text) for text in texts), rule("b", "read", control("all")))
+    reads, sudo = compiled.allow("read", "a").control.of(sudo=True)
     assert (reads.name, sudo.name) == ("reads", "sudo")
-    assert here.allow("read", "a").control == Control((reads,), (sudo,), 10)
-    assert here.allow("update", "a").control == Control((), (sudo,), 10)
-    assert [factor.name for factor in here.allow("read", "b").control.factors] == ["all"]
-    assert here.allow("update", "b").control is None
-    assert not here.always_allows("read", "b")
-    assert not here.always_allows("update", "b")
+    assert compiled.allow("read", "a").control == Control((reads,), (sudo,), 10)
+    assert compiled.allow("update", "a").control == Control((), (sudo,), 10)
+    assert [factor.name for factor in compiled.allow("read", "b").control.factors] == ["all"]
+    assert compiled.allow("update", "b").control is None
+    assert not compiled.always_allows("read", "b")
+    assert not compiled.always_allows("update", "b")
 
 
 def test_a_rule_for_any_spelling_of_a_name_applies():
-    here = acl(rule("u/*", "read list") + rule("u/Ann", "deny") + rule("u/Bob", "update") + rule("u/Cy/", "list"))
-    for decide in deciders(here):
+    compiled = acl(rule("u/*", "read list") + rule("u/Ann", "deny") + rule("u/Bob", "update") + rule("u/Cy/", "list"))
+    for decide in deciders(compiled):
         assert not decide("read", "u/ann", NAME).allowed
         assert decide("update", "u/bob", NAME).allowed
         assert not decide("list", "u/Ann/").allowed
         assert not decide("update", "u/bob", CASE_SENSITIVE_NAME).allowed
-    assert (here.capabilities("u/bob", NAME), here.capabilities("u/cy/", NAME)) == (["update"], ["list"])
+    assert (compiled.capabilities("u/bob", NAME), compiled.capabilities("u/cy/", NAME)) == (["update"], ["list"])
     assert acl(rule("u/Cy/", "read")).capabilities("u/cy", [PathName(1, 0, lambda name: name.lower().strip("/"))]) == [
         "read"
     ]
 
 
 def test_a_more_specific_rule_for_a_similar_path_can_only_deny():
-    here = acl(
+    compiled = acl(
         rule("u/*", "read list scan") + rule("u/Ann", "deny") + rule("u/Bob", "deny") + rule("u/bob", "read")
         + rule("u/d/", "deny") + rule("u/e/", "update") + rule("u/e", "read") + rule("u/x/*", "deny")
         + rule("u/x/y", "read") + rule("u/*x", "read")
     )  # fmt: skip
 
     def allowed(op, path, names=()):
-        return here.decide(op, path, route(), names=names).allowed
+        return compiled.decide(op, path, route(), names=names).allowed
 
     assert [allowed("read", f"u/{name}", CASE_SENSITIVE_NAME) for name in ("ann", "bob", "cy")] == [False, True, True]
     assert [allowed(op, "u//d/") for op in ("list", "scan", "read")] == [False, False, True]
     assert not allowed("list", "u/ann/", CASE_SENSITIVE_NAME)
     assert not allowed("read", "u/x//y")
     assert allowed("update", "u/e/")
-    assert not here.decide("read", "u//Ann", route()).allowed
-    assert here.decide("read", "u//Ann", None).allowed
+    assert not compiled.decide("read", "u//Ann", route()).allowed
+    assert compiled.decide("read", "u//Ann", None).allowed
     assert acl(rule("u//*", "read")).decide("read", "u//a", route()).allowed
 
 
 def test_lists_and_reads_of_one_path_are_remembered_separately():
-    here = acl(rule("a", "read") + rule("a/", "list scan") + rule("b", "list"))
+    compiled = acl(rule("a", "read") + rule("a/", "list scan") + rule("b", "list"))
     for _ in range(2):
-        assert all(here.allow(op, "a").allowed for op in ("read", "list", "scan"))
-        assert here.allow("list", "b/").allowed
-        assert not here.allow("read", "a/").allowed
+        assert all(compiled.allow(op, "a").allowed for op in ("read", "list", "scan"))
+        assert compiled.allow("list", "b/").allowed
+        assert not compiled.allow("read", "a/").allowed
 
 
 def test_a_rule_that_a_template_value_would_widen_is_named_in_denials():
     star, plus = "a/{{identity.entity.name}}", "b/{{identity.entity.metadata.plus}}/"
-    here = acl(rule(star, "read") + rule(plus, "list scan") + rule("c", "read"))
-    first, second = here.barred
+    compiled = acl(rule(star, "read") + rule(plus, "list scan") + rule("c", "read"))
+    first, second = compiled.barred
     assert (first.path, first.char, second.path, second.char) == ("a/*", "*", "b/+/", "+")
-    told = f'the rule "{star}" of policy "p0" does not apply to ann, because the value of its template contains "*"'
-    assert first.told("ann") == told
-    for decide in deciders(here):
-        assert decide("read", "a/x").reason == "no rule for this path; " + told.replace(" to ann", "")
+    message = f'the rule "{star}" of policy "p0" does not apply to ann, because the value of its template contains "*"'
+    assert first.told("ann") == message
+    for decide in deciders(compiled):
+        assert decide("read", "a/x").reason == "no rule for this path; " + message.replace(" to ann", "")
         assert decide("read", "c").allowed
-    assert [here.barred_rule(op, path) for op in ("list", "scan") for path in ("b/x", "b/x/")] == [second] * 4
-    denied = here.allow("read", "a/*")
-    assert (denied.path, denied.policies, here.capabilities("a/*")) == ("a/*", ("p0",), ["deny"])
+    assert [compiled.barred_rule(op, path) for op in ("list", "scan") for path in ("b/x", "b/x/")] == [second] * 4
+    denied = compiled.allow("read", "a/*")
+    assert (denied.path, denied.policies, compiled.capabilities("a/*")) == ("a/*", ("p0",), ["deny"])
 
 
 def test_a_barred_rule_concerns_only_the_paths_that_it_would_match():
     plus = "{{identity.entity.metadata.plus}}"
-    here = acl(
+    compiled = acl(
         rule(f"a/{plus}", "list") + rule(f"b/{plus}/", "read") + rule(f"c/{plus}/*", "read") + rule("c/*", "read")
         + rule("c/x/y", "deny")
     )  # fmt: skip
-    assert here.barred_rule("list", "a/x/").path == "a/+"
-    assert here.barred_rule("read", "b/x") is None
-    assert (here.capabilities("c/+/"), here.capabilities("c/+x")) == (["deny"], ["read"])
-    assert here.decide_without_body("read", "c/x/z", route()).reason == ""
-    assert "does not apply" in here.decide("read", "c/x//y", route()).reason
+    assert compiled.barred_rule("list", "a/x/").path == "a/+"
+    assert compiled.barred_rule("read", "b/x") is None
+    assert (compiled.capabilities("c/+/"), compiled.capabilities("c/+x")) == (["deny"], ["read"])
+    assert compiled.decide_without_body("read", "c/x/z", route()).reason == ""
+    assert "does not apply" in compiled.decide("read", "c/x//y", route()).reason
 
 
 def test_an_expired_policy_or_rule_does_not_hide_the_following_ones():
     text = rule("a/{{identity.entity.metadata.none}}", "read") + rule("b", "read")
     policies = [parse_policy("root", "", expiration=5), parse_policy("p", text, expiration=9)]
-    here = ACL(policies, ANN, now=5)
-    assert (here.is_root, here.expires_at, here.capabilities("b")) == (False, 9, ["read"])
+    compiled = ACL(policies, ANN, now=5)
+    assert (compiled.is_root, compiled.expires_at, compiled.capabilities("b")) == (False, 9, ["read"])
 
 
 def test_which_paths_the_rules_distinguish():
-    here = acl(rule("a/b", "read") + rule("c/*", "read"))
-    assert (here.names("a/b"), here.names("c/")) == (True, False)
-    assert (here.is_uniform("a/"), here.is_uniform("c/")) == (False, True)
+    compiled = acl(rule("a/b", "read") + rule("c/*", "read"))
+    assert (compiled.names("a/b"), compiled.names("c/")) == (True, False)
+    assert (compiled.is_uniform("a/"), compiled.is_uniform("c/")) == (False, True)
     assert ACL([parse_policy("root", rule("a/b", "read"))], now=0).is_uniform("a/")
     assert not acl(rule("a/b", "")).grants_under("a/")
 
@@ -313,9 +313,9 @@ def test_subscriptions(rules, path, expected):
 
 
 def test_a_subscription_hides_what_the_list_filter_hides():
-    more = EVENTS + 'list_scan_response_keys_filter_path = "data/{{.path}}-{{.key}}"'
-    here = acl(rule("a/*", "list subscribe", more) + rule("data/a/b/-c", "read"))
-    assert (here.may_subscribe("a/b/c", "kv/write"), here.may_subscribe("a/b/d", "kv/write")) == (True, False)
+    settings = EVENTS + 'list_scan_response_keys_filter_path = "data/{{.path}}-{{.key}}"'
+    compiled = acl(rule("a/*", "list subscribe", settings) + rule("data/a/b/-c", "read"))
+    assert (compiled.may_subscribe("a/b/c", "kv/write"), compiled.may_subscribe("a/b/d", "kv/write")) == (True, False)
 
 
 def test_a_list_has_the_rule_for_the_name_of_its_directory():

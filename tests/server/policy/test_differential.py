@@ -1,7 +1,7 @@
-"""Random policies decide alike here and in a real OpenBao.
+"""Checks that random policies produce the same decisions in Caveau and in a real OpenBao.
 
-``CAVEAU_FUZZ`` sets the number of capability comparisons, ``CAVEAU_SEED`` repeats a run: the seed
-stands in every failure.
+``CAVEAU_FUZZ`` sets the number of capability comparisons. ``CAVEAU_SEED`` reproduces a run, and every failure prints
+its seed.
 """
 
 import http.client
@@ -26,7 +26,7 @@ NOW = 1_800_000_000.0
 
 
 class Bao:
-    """One kept connection to the server, as JSON in and out."""
+    """A JSON client for OpenBao that uses one persistent connection."""
 
     def __init__(self, server: Server) -> None:
         self.connection = http.client.HTTPConnection(server.netloc, timeout=30)
@@ -42,16 +42,16 @@ class Bao:
         return response.status, json.loads(raw) if raw.strip() else None
 
     def token_with(self, texts: list[str]) -> str:
-        """A token that has exactly these policies."""
+        """Create a token that has exactly these policies."""
         for index, text in enumerate(texts):
-            status, answer = self.call("PUT", f"sys/policies/acl/p{index}", {"policy": text})
-            assert status < 300, (text, answer)
+            status, response = self.call("PUT", f"sys/policies/acl/p{index}", {"policy": text})
+            assert status < 300, (text, response)
         names = [f"p{index}" for index in range(len(texts))]
-        status, answer = self.call(
+        status, response = self.call(
             "POST", "auth/token/create", {"policies": names, "no_default_policy": True, "type": "batch"}
         )
-        assert status == 200, answer
-        token: str = answer["auth"]["client_token"]
+        assert status == 200, response
+        token: str = response["auth"]["client_token"]
         return token
 
 
@@ -66,8 +66,8 @@ def peer(bao: Server) -> Iterator[Bao]:
 
 @pytest.fixture
 def rng(record_property: Any) -> random.Random:
-    usual = 1 if "CAVEAU_CI" in os.environ else random.SystemRandom().getrandbits(32)
-    seed = int(os.environ.get("CAVEAU_SEED", usual))
+    default_seed = 1 if "CAVEAU_CI" in os.environ else random.SystemRandom().getrandbits(32)
+    seed = int(os.environ.get("CAVEAU_SEED", default_seed))
     record_property("seed", seed)
     print(f"CAVEAU_SEED={seed}")
     return random.Random(seed)
@@ -81,7 +81,7 @@ WORDS = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo", 
 def random_rule_path(rng: random.Random) -> str:
     path = "/".join(rng.choice(RULE_SEGMENTS) for _ in range(rng.choice([1, 2, 2, 3, 3, 4])))
     path = rng.choice(["", "", "", "", "/"]) + path + rng.choice(["", "", "", "/", "*", "*", "/*", "/+", "**"])
-    return re.sub(r"\+\*+", "+", path)  # "+*" is refused
+    return re.sub(r"\+\*+", "+", path)  # "+*" is invalid in a policy.
 
 
 def random_capabilities(rng: random.Random) -> str:
@@ -109,8 +109,10 @@ def random_path(rng: random.Random) -> str:
 
 
 def is_for_name(acl: ACL, path: str) -> bool:
-    """Whether the rule for a folder is one for its name without the slash. In OpenBao, such a rule only counts if there
-    is no other, even if that is less specific."""
+    """Return whether the rule that matches a folder is a rule for its name without the trailing slash.
+
+    OpenBao uses such a rule only if no other rule matches, even a less specific one.
+    """
     rule = acl.allow("list", path).path
     folder = path.lstrip("/") if path.endswith("/") else f"{path}/"
     return "+" in rule and rule[-1] != "*" and rule.count("/") < folder.count("/")
@@ -123,9 +125,9 @@ def test_capabilities(peer: Bao, rng: random.Random) -> None:
         acl = ACL((parse_policy(f"p{index}", text) for index, text in enumerate(texts)), now=NOW)
         paths = sorted({path for _ in range(PATHS_PER_POLICY_SET) if (path := random_path(rng)).strip("/")})
         token = peer.token_with(texts)
-        status, answer = peer.call("POST", "sys/capabilities", {"token": token, "paths": paths})
-        assert status == 200, answer
-        theirs = {path: answer["data"][path] for path in paths}
+        status, response = peer.call("POST", "sys/capabilities", {"token": token, "paths": paths})
+        assert status == 200, response
+        theirs = {path: response["data"][path] for path in paths}
         ours = {path: acl.capabilities(path) for path in paths}
         different = {
             path: {"ours": ours[path], "bao": theirs[path]}
@@ -147,11 +149,11 @@ NAMES = ["p", "q", "Foo", "foo", "*"]
 
 def random_parameters(rng: random.Random, key: str) -> str:
     entries = []
-    patterns = [each for each in LISTED if key == "allowed_parameters" or each not in IN_SEVERAL_WAYS]
+    patterns = [pattern for pattern in LISTED if key == "allowed_parameters" or pattern not in IN_SEVERAL_WAYS]
     for _ in range(rng.choice([1, 1, 2, 3])):
         listed = ", ".join(rng.sample(patterns, rng.choice([0, 0, 1, 1, 2])))
         entries.append(f'"{rng.choice(NAMES)}" = [{listed}]')
-    # The same name in two cases is one parameter here, and whichever comes last in a Go map there.
+    # Caveau merges names that differ only in case, whereas in OpenBao the result depends on Go's map iteration order.
     names = [entry.split('"')[1] for entry in entries]
     if len({name.lower() for name in names}) < len(set(names)):
         return ""
@@ -172,7 +174,7 @@ def random_conditions(rng: random.Random) -> str:
 
 
 def test_requests(peer: Bao, rng: random.Random) -> None:
-    """Parameters and wrapping bounds, on a mount that takes any write."""
+    """Compare parameter constraints and wrapping TTL bounds, on a mount that accepts any write."""
     peer.call("POST", "kv1/a/b", {"v": 1})
     for _ in range(REQUESTS // 10):
         texts = [f'path "kv1/a/b" {{\n  {random_conditions(rng)}\n}}' for _ in range(rng.choice([1, 2, 3]))]
@@ -185,15 +187,15 @@ def test_requests(peer: Bao, rng: random.Random) -> None:
             op = {"POST": "update", "GET": "read", "DELETE": "delete", "LIST": "list"}[method]
             wrap = rng.choice([None, None, None, 0, 3, 7, 20])
             headers = {} if wrap is None else {"X_Vault_Wrap_TTL": str(wrap)}
-            status, answer = peer.call(method, "kv1/a/b", body if method == "POST" else None, token=token, **headers)
+            status, response = peer.call(method, "kv1/a/b", body if method == "POST" else None, token=token, **headers)
             if method == "DELETE":
                 peer.call("POST", "kv1/a/b", {"v": 1})
             ours = acl.allow(op, "kv1/a/b", data=body if method == "POST" else None, wrap_ttl=wrap)
-            assert ours.allowed == (status != 403), (texts, method, body, wrap, status, answer, ours)
+            assert ours.allowed == (status != 403), (texts, method, body, wrap, status, response, ours)
 
 
 def test_operations(peer: Bao, rng: random.Random) -> None:
-    """Real requests, where a list or scan is looked up otherwise than its capabilities."""
+    """Compare real requests, because a list or scan is matched differently than in a capabilities query."""
     for _ in range(REQUESTS // 20):
         texts = [
             "\n".join(
@@ -209,7 +211,7 @@ def test_operations(peer: Bao, rng: random.Random) -> None:
             op = rng.choice(["list", "list", "scan", "read", "delete"])
             query = "?list=true" if op == "list" and rng.random() < 0.3 else ""
             method = {"list": "GET" if query else "LIST", "scan": "SCAN", "read": "GET", "delete": "DELETE"}[op]
-            status, answer = peer.call(method, path + query, token=token)
+            status, response = peer.call(method, path + query, token=token)
             ours = acl.allow(op, path)
             if op not in ("list", "scan") or not is_for_name(acl, path):
-                assert ours.allowed == (status != 403), (texts, method, path, status, answer, ours)
+                assert ours.allowed == (status != 403), (texts, method, path, status, response, ours)

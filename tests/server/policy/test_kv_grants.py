@@ -51,15 +51,15 @@ def rule(path, capabilities, settings=""):
     return f'path "{path}" {{ capabilities = {json.dumps(capabilities.split())}\n{settings} }}\n'
 
 
-def profile(own, family):
+def profile(entity_levels, family):
     group = Group("g", "family", 0, 0, grants=records(family))
-    return Profile.of(Entity("e", "ann", 0, 0, grants=records(own)), {"g": group}, ["g"])
+    return Profile.of(Entity("e", "ann", 0, 0, grants=records(entity_levels)), {"g": group}, ["g"])
 
 
-def acl(own, policy="", *, family=None, router=None):
+def acl(entity_levels, policy="", *, family=None, router=None):
     """Return the ACL of an entity with its own grants, one policy, and the grants of its group."""
     policies = ACL([parse_policy("p", policy)] if policy else [], now=0)
-    return with_grants(policies, profile(own, family or {}), router or mounts())
+    return with_grants(policies, profile(entity_levels, family or {}), router or mounts())
 
 
 def test_a_folder_covers_its_contents_and_a_secret_covers_only_itself():

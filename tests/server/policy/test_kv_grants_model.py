@@ -18,7 +18,10 @@ ALLOWS = {"reader": {"read"}, "editor": {"read", "write", "change"}, "writer": {
 
 
 def model(holders, action, name):
-    """``holders`` has the levels by path of the user and of each of their groups."""
+    """Return whether the model allows ``action`` on ``name``.
+
+    ``holders`` has one mapping from path to level for the user and one for each of their groups.
+    """
 
     def level(grants, name):
         covering = [path for path in grants if path == name or (path[-1:] in ("", "/") and name.startswith(path))]
@@ -60,9 +63,9 @@ async def test_the_model_covers_every_route(server, mount):
 @pytest.mark.parametrize("mount", ACTIONS)
 @pytest.mark.parametrize("seed", range(12))
 async def test_decisions_equal_the_model(server, mount, seed):
-    chance = random.Random(seed)
-    segments = ["a", *chance.sample(SEGMENTS, 3)]
-    names = sorted({"/".join(chance.choices(segments, k=chance.randint(1, 3))) for _ in range(14)})
+    rng = random.Random(seed)
+    segments = ["a", *rng.sample(SEGMENTS, 3)]
+    names = sorted({"/".join(rng.choices(segments, k=rng.randint(1, 3))) for _ in range(14)})
     folders = sorted({"", *(name[: end + 1] for name in names for end, char in enumerate(name) if char == "/")})
     stored = names[::2] + names[1::4]
     await server.put(*stored)
@@ -71,8 +74,8 @@ async def test_decisions_equal_the_model(server, mount, seed):
     for kind, holder in (("entity", "ann"), ("group", "family"), ("group", "strangers")):
         if kind == "group":
             await server.group(holder, *(["ann"] if holder == "family" else []))
-        paths = chance.sample(folders, min(len(folders), chance.randint(0, 3))) + chance.sample(names, 2)
-        holders.append({path: chance.choice(list(ALLOWS)) for path in paths})
+        paths = rng.sample(folders, min(len(folders), rng.randint(0, 3))) + rng.sample(names, 2)
+        holders.append({path: rng.choice(list(ALLOWS)) for path in paths})
         await server.grant(holder, {f"{mount}/{path}": level for path, level in holders[-1].items()}, kind)
     del holders[-1]  # ann is not a member
     with pytest.raises(InvalidRequest):

@@ -1,4 +1,4 @@
-"""What a policy text means, and what is refused. Numbers are those of acl-semantics items."""
+"""Policy parsing and its errors. Numbers refer to the items of acl-semantics."""
 
 import pytest
 from caveau.framework.errors import InvalidRequest
@@ -15,7 +15,7 @@ def warnings(text: str) -> str:
 
 
 def test_a_full_rule() -> None:
-    found = rule(
+    parsed = rule(
         """
         comment = "why"
         capabilities = ["create", "list"]
@@ -30,7 +30,7 @@ def test_a_full_rule() -> None:
         """,
         "/a/b",
     )
-    assert found == Rule(
+    assert parsed == Rule(
         path="a/b",
         capabilities=frozenset({"create", "list"}),
         allowed={"foo": ("x*", True, 3), "*": ()},
@@ -49,7 +49,7 @@ def test_a_full_rule() -> None:
     ("body", "capabilities"),
     [
         ('capabilities = ["read"] capabilities = ["list"]', "list read"),  # 15: repeats accumulate
-        ('capabilities = ["deny", "bogus"]', "deny"),  # 15: deny ends the reading
+        ('capabilities = ["deny", "bogus"]', "deny"),  # 15: parsing stops at deny
         ('policy = "read" capabilities = ["update"]', "list read update"),  # 15: policy adds
         ('policy = "deny" capabilities = ["update"]', "deny"),  # 15: except deny, which replaces
         ('policy = "write"', "create delete list read update"),  # 15: no patch
@@ -95,8 +95,8 @@ def test_15_repeated_json_keys_are_a_union() -> None:
 
 
 def test_15_a_path_without_a_label_is_the_path_called_path() -> None:
-    (found,) = parse_policy("p", 'path { capabilities = ["read"] }').rules
-    assert found.path == "path"
+    (parsed,) = parse_policy("p", 'path { capabilities = ["read"] }').rules
+    assert parsed.path == "path"
 
 
 @pytest.mark.parametrize(
@@ -265,7 +265,7 @@ def test_control_groups(text: str) -> None:
 
 
 def test_what_is_given_twice_causes_a_warning():
-    """One of the two lines is usually a mistake, and the result may grant more than its author wanted."""
+    """One of the two lines is usually a mistake, and the result may grant more than its author intended."""
     policy = parse_policy("p", 'path "a" { capabilities = ["create", "read"]\n capabilities = ["read"] }')
     assert policy.rules[0].capabilities == {"create", "read"}
     assert "capabilities is given 2 times, and counts together" in policy.warnings[0]

@@ -1,4 +1,4 @@
-"""Generated passwords obey their policy, and policies that nothing could obey are refused."""
+"""Generated passwords satisfy their policy, and unsatisfiable policies are rejected."""
 
 from __future__ import annotations
 
@@ -12,26 +12,28 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 CHARACTERS = string.ascii_letters + string.digits + "!#$%&()*+,-./:;<=>?@[]^_{|}~é€"
-charsets = st.text(CHARACTERS, min_size=1, max_size=40).filter(lambda text: "${" not in text)  # which HCL reads on from
+charsets = st.text(CHARACTERS, min_size=1, max_size=40).filter(lambda text: "${" not in text)  # HCL interpolation
 rules = st.lists(st.tuples(charsets, st.integers(0, 10)), min_size=1, max_size=8)
 
 
 def text_of(length: int, given_rules: list[tuple[str, int]]) -> str:
-    blocks = [f'rule "charset" {{\n charset = "{chars}"\n min-chars = {least}\n}}' for chars, least in given_rules]
+    blocks = [
+        f'rule "charset" {{\n charset = "{chars}"\n min-chars = {min_chars}\n}}' for chars, min_chars in given_rules
+    ]
     return "\n".join([f"length = {length}", *blocks])
 
 
 @given(st.integers(4, 100), rules)
 def test_passwords_obey_the_policy(length, given_rules):
-    if sum(least for _, least in given_rules) > length:
+    if sum(min_chars for _, min_chars in given_rules) > length:
         with pytest.raises(InvalidRequest, match="require at least"):
             parse_password_policy(text_of(length, given_rules))
         return
     password = parse_password_policy(text_of(length, given_rules)).generate()
     assert len(password) == length
     assert set(password) <= {c for chars, _ in given_rules for c in chars}
-    for chars, least in given_rules:
-        assert sum(c in chars for c in password) >= least
+    for chars, min_chars in given_rules:
+        assert sum(c in chars for c in password) >= min_chars
 
 
 @given(st.text())
@@ -45,8 +47,8 @@ def test_any_text_is_a_policy_or_refused(text):
 
 def test_required_characters_are_anywhere():
     policy = PasswordPolicy(10, (Charset("1", 1), Charset("abc", 0)))
-    places = Counter(policy.generate().index("1") for _ in range(1000))
-    assert set(places) == set(range(10))
+    positions = Counter(policy.generate().index("1") for _ in range(1000))
+    assert set(positions) == set(range(10))
 
 
 def test_repeated_characters_in_a_charset_are_not_more_likely():
@@ -84,7 +86,7 @@ def test_refused(text, error):
         parse_password_policy(text)
 
 
-def test_a_negative_minimum_is_none():  # Vault accepts it, and `operator adopt` takes over all policies
+def test_a_negative_minimum_is_none():  # Vault accepts it, and `operator adopt` migrates all policies.
     text = 'length = 8\nrule "charset" { charset = "ab" min-chars = -1 }'
     assert parse_password_policy(text) == PasswordPolicy(8, (Charset("ab", 0),))
 
@@ -94,6 +96,6 @@ def test_json_is_hcl_too():
     assert set(policy.generate()) <= {"a", "b"}
 
 
-def test_a_policy_without_line_breaks():  # tr -d '\n' before it is put into JSON
+def test_a_policy_without_line_breaks():  # As produced by tr -d '\n' before embedding it in JSON.
     text = 'length = 16rule "charset" {  charset = "ab"  min-chars = 1}rule "charset" {  charset = "234"}'
     assert parse_password_policy(text) == PasswordPolicy(16, (Charset("ab", 1), Charset("234", 0)))

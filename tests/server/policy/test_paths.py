@@ -1,4 +1,4 @@
-"""The index of rule paths, compared with a direct reading of the rules on all short paths."""
+"""The index of rule paths, compared with a naive regular expression matcher on all short paths."""
 
 import re
 from itertools import product
@@ -25,7 +25,9 @@ def pattern(rule):
 
 
 def priority(rule):
-    """Vault's order: exact, later first wildcard, no glob, fewer ``+``, longer, and greater."""
+    """Return a sort key for Vault's priority order: exact match, later first wildcard, no glob, fewer ``+``, longer,
+    then lexicographically greater.
+    """
     first = re.search(r"[+*]", rule)
     text = rule.removesuffix("*")
     return (first is None, first.start() if first else 0, text == rule, -rule.count("+"), len(text), text)

@@ -1,4 +1,4 @@
-"""Policies as the server keeps them, and the ACL that a token gets from them."""
+"""Stored policies, and the ACL that a token gets from them."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ names = st.lists(st.one_of(st.text(max_size=8), st.sampled_from(["root", " Root"
 
 @given(names=names, default=st.booleans())
 def test_names_are_normalised_once_and_for_all(names, default):
-    found = normalise(names, default=default)
-    assert normalise(found, default=False) == found
-    assert list(found) == sorted(set(found))
-    assert all(name and name == name.strip().lower() for name in found)
-    if "root" in found:
-        assert found == ("root",)
+    normalised = normalise(names, default=default)
+    assert normalise(normalised, default=False) == normalised
+    assert list(normalised) == sorted(set(normalised))
+    assert all(name and name == name.strip().lower() for name in normalised)
+    if "root" in normalised:
+        assert normalised == ("root",)
     elif default:
-        assert "default" in found
+        assert "default" in normalised
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ async def test_a_policy_of_any_spelling_is_one_policy(server):
 
 
 async def test_no_policy_gives_what_root_gives(server):
-    """Only the name ``root`` itself does; what looks like it is a policy like any other, and there is none."""
+    """Only the exact name ``root`` is special. A lookalike is an ordinary policy name, and no such policy exists."""
     for name in ("r\u043eot", "ｒｏｏｔ", "root\u200b", "root/", "./root", "root\u0307"):
         token = await server.token([name], no_default_policy=True)
         for op, path in (("read", "sys/mounts"), ("update", "auth/token/create"), ("list", "kv-v1")):
@@ -75,7 +75,7 @@ async def test_no_policy_gives_what_root_gives(server):
 
 
 async def test_a_rule_that_asks_for_a_second_factor_is_refused(server):
-    """Nothing would ask for it. A policy that was stored before still counts."""
+    """The requirement would not be enforced. A previously stored policy with such a rule still applies."""
     rule = 'path "kv-v1/*" { capabilities = ["create", "update"] mfa_methods = %s }'
     with pytest.raises(InvalidRequest, match="mfa_methods cannot be enforced"):
         await server.policy("p", rule % '["phone"]')

@@ -1,4 +1,4 @@
-"""What a rule denies stays denied, however a client spells the path."""
+"""A denied path stays denied however a client spells it."""
 
 import pytest
 from caveau.framework.errors import PermissionDenied

@@ -76,7 +76,7 @@ def test_without_an_entity_there_is_no_rule() -> None:
 @pytest.mark.parametrize(
     ("key", "rule", "path"),
     [
-        ("folder", "a/{{}}/*", "a/a/b/x"),  # as a project of GitLab is called
+        ("folder", "a/{{}}/*", "a/a/b/x"),  # Like a GitLab project path.
         ("folder", "a/{{}}", "a/a/b"),
         ("mail", "a/{{}}/x", "a/ann+test@example.com/x"),
         ("star", "a/{{}}/x", "a/*/x"),
@@ -90,8 +90,8 @@ def test_values_that_add_no_wildcard_are_accepted(key: str, rule: str, path: str
     assert acl.barred == []
 
 
-def _acl(rule: str, more: str = "", **flags: bool) -> ACL:
-    return ACL([parse_policy("p", f'path "{rule}" {{ policy = "read" }}\n{more}', **flags)], Entity(), now=0)
+def _acl(rule: str, other_rules: str = "", **flags: bool) -> ACL:
+    return ACL([parse_policy("p", f'path "{rule}" {{ policy = "read" }}\n{other_rules}', **flags)], Entity(), now=0)
 
 
 @pytest.mark.advisory("GHSA-59w7-v8rr-pr4p")
@@ -109,16 +109,17 @@ def test_a_value_that_would_widen_a_rule_takes_only_this_rule_away(
     key: str, rule: str, wide: str, literal: str
 ) -> None:
     rule = rule.replace("{{}}", f"{{{{identity.entity.metadata.{key}}}}}")
-    more = 'path "b" { policy = "write" }\npath "*" { capabilities = ["update"] }'
-    acl = _acl(rule, more)
+    other_rules = 'path "b" { policy = "write" }\npath "*" { capabilities = ["update"] }'
+    acl = _acl(rule, other_rules)
     assert acl.capabilities("b") == ["create", "delete", "list", "read", "update"]
     decision = acl.allow("read", wide)
     assert not decision.allowed
     assert f'the rule "{rule}" of policy "p" does not apply' in decision.reason
     assert acl.allow("update", wide).allowed
     assert "does not apply" not in acl.allow("delete", wide).reason
-    assert not acl.allow("update", literal).allowed  # or the rule that was taken away would no longer restrict this
-    assert _acl(rule, more, template_wildcards=True).allow("read", wide).allowed
+    # Otherwise, dropping the rule would lift its restriction on this path.
+    assert not acl.allow("update", literal).allowed
+    assert _acl(rule, other_rules, template_wildcards=True).allow("read", wide).allowed
 
 
 def test_slashes_in_values_can_be_forbidden() -> None:

@@ -53,7 +53,7 @@ async def parent(server):
         ("kv-v1/bound", {"n": 1}, True),
         ("kv-v1/open/../closed", {}, False),
         ("missing/a", {}, False),
-        ("sys/config/cors", {}, False),  # it needs sudo
+        ("sys/config/cors", {}, False),  # Requires sudo.
         ("sys/policies/acl/other", {}, True),
         ("sys/policies/acl/ADMIN", {}, False),
     ],

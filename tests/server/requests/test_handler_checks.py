@@ -58,10 +58,10 @@ async def test_the_rule_for_a_type_of_plugin_applies_to_its_number(server):
         "sys/plugins/catalog/*": 'capabilities = ["update", "sudo"]',
         "sys/plugins/catalog/auth/*": 'capabilities = ["deny"]',
     }
-    token, program = await token_with(server, rules), {"command": "program", "sha256": "5e" * 32}
+    token, plugin = await token_with(server, rules), {"command": "program", "sha256": "5e" * 32}
     with pytest.raises(PermissionDenied):
-        await server.call("update", "sys/plugins/catalog/1/mine", program, token)
+        await server.call("update", "sys/plugins/catalog/1/mine", plugin, token)
     with pytest.raises(NotFound):
         await server.call("read", "sys/plugins/catalog/auth/mine")
-    await server.call("update", "sys/plugins/catalog/3/mine", program, token)
+    await server.call("update", "sys/plugins/catalog/3/mine", plugin, token)
     assert (await server.call("read", "sys/plugins/catalog/secret/mine")).data["command"] == "program"

@@ -1,4 +1,4 @@
-"""Which quota applies, and when a request is one too many."""
+"""Which quota applies to a request, and when a request is rate limited."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ RATE = "sys/quotas/rate-limit"
 
 
 def rules(*scopes: tuple[str, str, str, str], inheritable: bool = False) -> Rules:
-    found = Rules()
+    quota_rules = Rules()
     for namespace, mount, suffix, role in scopes:
         name = namespace + mount + suffix + (role and f"#{role}") or "all"
-        found.put(
+        quota_rules.put(
             RateLimit(name=name, namespace=namespace, mount=mount, suffix=suffix, role=role,
                       inheritable=inheritable or not name, rate=1)
         )  # fmt: skip
-    return found
+    return quota_rules
 
 
 def name(quota) -> str | None:
@@ -33,31 +33,31 @@ def name(quota) -> str | None:
 
 
 def test_the_most_specific_quota_applies():
-    known = rules(
+    quota_rules = rules(
         ("", "", "", ""), ("", "kv/", "", ""), ("", "kv/", "a*", ""), ("", "kv/", "a/b*", ""), ("", "kv/", "a/b/c", ""),
         ("", "kv/", "d/*", ""), ("", "auth/x/", "", "r"), ("", "auth/x/", "", ""),
     )  # fmt: skip
-    assert name(known.find("", "kv/", "a/b/c")) == "kv/a/b/c"
-    assert name(known.find("", "kv/", "a/b/c/")) == "kv/a/b/c"  # a list
-    assert name(known.find("", "kv/", "a/b/d")) == "kv/a/b*"
-    assert name(known.find("", "kv/", "d/")) == "kv/"  # a list, which ``d/*`` does not cover
-    assert name(known.find("", "kv/", "a/c")) == "kv/a*"
-    assert name(known.find("", "kv/", "b")) == "kv/"
-    assert name(known.find("", "other/", "a/b/c")) == "all"
-    assert name(known.find("", "", "")) == "all"
-    assert name(known.find("", "auth/x/", "login", "r")) == "auth/x/#r"
-    assert name(known.find("", "auth/x/", "login", "s")) == "auth/x/"
-    assert known.for_roles("", "auth/x/")
-    assert not known.for_roles("", "kv/")
+    assert name(quota_rules.find("", "kv/", "a/b/c")) == "kv/a/b/c"
+    assert name(quota_rules.find("", "kv/", "a/b/c/")) == "kv/a/b/c"  # a list
+    assert name(quota_rules.find("", "kv/", "a/b/d")) == "kv/a/b*"
+    assert name(quota_rules.find("", "kv/", "d/")) == "kv/"  # a list, which ``d/*`` does not cover
+    assert name(quota_rules.find("", "kv/", "a/c")) == "kv/a*"
+    assert name(quota_rules.find("", "kv/", "b")) == "kv/"
+    assert name(quota_rules.find("", "other/", "a/b/c")) == "all"
+    assert name(quota_rules.find("", "", "")) == "all"
+    assert name(quota_rules.find("", "auth/x/", "login", "r")) == "auth/x/#r"
+    assert name(quota_rules.find("", "auth/x/", "login", "s")) == "auth/x/"
+    assert quota_rules.for_roles("", "auth/x/")
+    assert not quota_rules.for_roles("", "kv/")
 
 
 @pytest.mark.parametrize("inheritable", [False, True])
 def test_only_inheritable_quotas_reach_the_namespaces_below(inheritable):
-    known = rules(("", "", "", ""), ("a/", "", "", ""), ("a/", "kv/", "", ""), inheritable=inheritable)
-    assert name(known.find("a/", "kv/", "x")) == "a/kv/"
-    assert name(known.find("a/", "other/", "x")) == "a/"
-    assert name(known.find("a/b/", "kv/", "x")) == ("a/" if inheritable else None)
-    assert name(known.find("b/", "kv/", "x")) == ("all" if inheritable else None)
+    quota_rules = rules(("", "", "", ""), ("a/", "", "", ""), ("a/", "kv/", "", ""), inheritable=inheritable)
+    assert name(quota_rules.find("a/", "kv/", "x")) == "a/kv/"
+    assert name(quota_rules.find("a/", "other/", "x")) == "a/"
+    assert name(quota_rules.find("a/b/", "kv/", "x")) == ("a/" if inheritable else None)
+    assert name(quota_rules.find("b/", "kv/", "x")) == ("all" if inheritable else None)
 
 
 def test_a_client_has_so_many_requests_in_an_interval():
@@ -91,14 +91,15 @@ def test_memory_is_bounded(monkeypatch):
     for i in range(100):
         assert meter.take(f"c{i}", i / 100).admitted
     assert len(meter._windows) == 10
-    assert not meter.take("c99", 1.0).admitted  # those that came last are remembered
+    assert not meter.take("c99", 1.0).admitted  # The most recent clients are still tracked.
     meter.take("new", 50.0)
-    assert len(meter._windows) == 1  # the others' windows have ended
+    assert len(meter._windows) == 1  # The other clients' windows have expired.
 
 
-async def refused(server, op: str, path: str, **incoming) -> bool:
+async def refused(server, op: str, path: str, **request_fields) -> bool:
+    """Send a request and return whether a rate limit rejected it."""
     try:
-        await server.call(op, path, **incoming)
+        await server.call(op, path, **request_fields)
     except RateLimited as error:
         return str(error) == f'request path "{path}": rate limit quota exceeded'
     except CaveauError:
@@ -108,8 +109,8 @@ async def refused(server, op: str, path: str, **incoming) -> bool:
 
 async def test_rate_limits_count_addresses_even_without_a_valid_token(server):
     await server.call("update", f"{RATE}/q", {"rate": 2, "path": "kv-v1", "interval": "10s"})
-    got = [await refused(server, "read", "kv-v1/x", token="none") for _ in range(3)]
-    assert got == [False, False, True]
+    limited = [await refused(server, "read", "kv-v1/x", token="none") for _ in range(3)]
+    assert limited == [False, False, True]
     assert await refused(server, "read", "kv-v1/y")
     assert not await refused(server, "read", "kv-v1/x", remote_address="10.0.0.9")
     assert not await refused(server, "read", "kv-v2/data/x")
@@ -151,41 +152,41 @@ async def test_prefixes_exempt_paths(server, exempt, limited):
     (["kv/", "!kv/a"], ["team/kv/a"], ["/kv/b", "team/kv/b"]),
 ])  # fmt: skip
 def test_exempt_paths_are_those_of_every_namespace_unless_they_are_absolute(everywhere, absolute, exempt):
-    known = quotas.Quotas()
-    known.configure(quotas.QuotaConfig(exempt_paths=tuple(everywhere), absolute_exempt_paths=tuple(absolute)))
-    found = [
+    registry = quotas.Quotas()
+    registry.configure(quotas.QuotaConfig(exempt_paths=tuple(everywhere), absolute_exempt_paths=tuple(absolute)))
+    exempted = [
         f"{namespace or '/'}{path}"
         for namespace, path in itertools.product(("", "team/"), ("kv/a", "kv/b"))
-        if known.exempts(namespace, path)
+        if registry.exempts(namespace, path)
     ]
-    assert found == exempt
+    assert exempted == exempt
 
 
 async def test_answers_tell_of_the_limit_when_they_are_to(server):
     await server.call("update", f"{RATE}/q", {"rate": 1, "path": "kv-v1", "interval": 10})
-    told = SimpleNamespace(headers=[])
+    captured = SimpleNamespace(headers=[])
     handle = server.core.handle
 
     async def spy(incoming):
         try:
             return await handle(incoming)
         finally:
-            told.headers.append(incoming.outcome.answer_headers)
+            captured.headers.append(incoming.outcome.answer_headers)
 
     server.core.handle = spy
     await refused(server, "read", "kv-v1/x")
     await server.call("update", "sys/quotas/config", {"enable_rate_limit_response_headers": True})
     await refused(server, "read", "kv-v1/x")
-    assert told.headers[0] is None
-    assert told.headers[-1]["Retry-After"] == "10"
+    assert captured.headers[0] is None
+    assert captured.headers[-1]["Retry-After"] == "10"
 
 
 async def test_requests_counted_together(server):
     await server.call("update", f"{RATE}/q", {"rate": 2, "path": "kv-v1", "interval": 10, "group_by": "none"})
-    got = [await refused(server, "read", "kv-v1/x", remote_address=f"10.0.0.{i}") for i in range(3)]
-    assert got == [False, False, True]
-    shown = (await server.call("read", f"{RATE}/q")).data
-    assert (shown["group_by"], shown["secondary_rate"]) == ("none", 0)
+    limited = [await refused(server, "read", "kv-v1/x", remote_address=f"10.0.0.{i}") for i in range(3)]
+    assert limited == [False, False, True]
+    quota = (await server.call("read", f"{RATE}/q")).data
+    assert (quota["group_by"], quota["secondary_rate"]) == ("none", 0)
 
 
 async def test_without_an_entity_the_secondary_rate_applies(server):
@@ -193,8 +194,8 @@ async def test_without_an_entity_the_secondary_rate_applies(server):
         "update", f"{RATE}/q",
         {"rate": 9, "secondary_rate": 1, "path": "kv-v1", "interval": 10, "group_by": "entity_then_ip"},
     )  # fmt: skip
-    got = [await refused(server, "read", "kv-v1/x", remote_address=f"10.0.0.{i}") for i in (1, 1, 2)]
-    assert got == [False, True, False]
+    limited = [await refused(server, "read", "kv-v1/x", remote_address=f"10.0.0.{i}") for i in (1, 1, 2)]
+    assert limited == [False, True, False]
 
 
 async def test_a_quota_goes_where_its_mount_goes(server):
@@ -223,11 +224,11 @@ async def test_a_quota_that_ends_while_a_client_is_looked_up_fails_no_request(se
     await server.call("update", f"{RATE}/q", {"rate": 1, "path": "kv-v1", "group_by": "entity_then_ip"})
     lookup = server.tenant.tokens.lookup
 
-    async def later(view, text):
+    async def remove_quota_then_look_up(view, text):
         server.core.quotas.remove("rate-limit", "q")
         return await lookup(view, text)
 
-    monkeypatch.setattr(server.tenant.tokens, "lookup", later)
+    monkeypatch.setattr(server.tenant.tokens, "lookup", remove_quota_then_look_up)
     assert not await refused(server, "read", "kv-v1/x")
 
 
@@ -241,11 +242,11 @@ async def test_requests_of_an_entity_are_counted_together_from_all_addresses(ser
         for name in ("ann", "ann", "bob")
     ]
     await server.call("update", f"{RATE}/q", {"rate": 1, "path": "kv-v1", "interval": 10, "group_by": "entity_then_ip"})
-    got = [
+    limited = [
         await refused(server, "read", "kv-v1/x", token=token, remote_address=f"10.0.0.{i}")
         for i, token in enumerate(tokens)
     ]
-    assert got == [False, True, False]
+    assert limited == [False, True, False]
 
 
 async def test_a_limit_for_a_role_of_approle(server):
@@ -253,11 +254,11 @@ async def test_a_limit_for_a_role_of_approle(server):
     for role in ("a", "b"):
         await server.call("update", f"auth/approle/role/{role}", {"role_id": f"id of {role}"})
     await server.call("update", f"{RATE}/q", {"rate": 1, "path": "auth/approle", "role": "a", "interval": 10})
-    got = [
+    limited = [
         await refused(server, "update", "auth/approle/login", data={"role_id": f"id of {role}"}, token="")
         for role in ("a", "a", "b")
     ]
-    assert got == [False, True, False]
+    assert limited == [False, True, False]
 
 
 async def test_refusals_are_counted(server):
@@ -298,11 +299,11 @@ async def test_namespaces_are_limited(server):
 async def test_requests_count_that_are_answered_before_they_reach_an_engine(server):
     await server.call("update", f"{RATE}/q", {"rate": 1, "interval": 10})
     async with serving(server, unauthenticated_metrics_access=True) as client:
-        for ask in (
+        for send in (
             partial(client.ask, "POST", "/v1/kv-v1/a", b"{"),
             partial(client.ask, "GET", "/v1/sys/metrics", token=""),
         ):
-            assert [(await ask()).status == 429 for _ in range(2)] == [False, True]
+            assert [(await send()).status == 429 for _ in range(2)] == [False, True]
             server.clock.advance(10)
 
 

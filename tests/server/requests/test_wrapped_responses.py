@@ -67,12 +67,12 @@ async def test_the_stored_form_of_a_wrapped_response(server, team, requested, tt
         ("response-wrapping",), "kv/a", 1, team.namespace.id,
     )  # fmt: skip
     assert (entry.creation_time, entry.expire_time, entry.explicit_max_ttl) == (now, now + ttl, ttl)
-    response, about = [
+    response, wrap_metadata = [
         json.loads(await team.store.get(cubbyhole(entry.key) + name)) for name in ("response", "wrapinfo")
     ]
     assert json.loads(response["response"]).items() >= {"request_id": "first", "data": {"a": 1}}.items()
     times = {"creation_time": now, "creation_ttl": max(1, int(requested))}
-    assert about == {"creation_path": "kv/a", "wrapped_accessor": "inner", **times}
+    assert wrap_metadata == {"creation_path": "kv/a", "wrapped_accessor": "inner", **times}
 
 
 async def test_a_wrapping_token_lives_no_longer_than_other_tokens(server):

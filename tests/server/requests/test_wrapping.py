@@ -26,10 +26,10 @@ async def test_a_used_wrapping_token_is_refused_for_every_caller(server, at):
 async def test_only_one_of_many_simultaneous_unwraps_succeeds(server):
     token = await wrapped(server)
     calls = (server.call("update", "sys/wrapping/unwrap", {}, token) for _ in range(8))
-    answers = await asyncio.gather(*calls, return_exceptions=True)
-    refused = [answer for answer in answers if isinstance(answer, Exception)]
-    assert len(refused) == 7
-    assert {(type(error), str(error)) for error in refused} == {
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    errors = [result for result in results if isinstance(result, Exception)]
+    assert len(errors) == 7
+    assert {(type(error), str(error)) for error in errors} == {
         (InvalidRequest, "wrapping token is not valid or does not exist")
     }
 
@@ -76,9 +76,9 @@ async def test_an_exchange_is_not_wrapped_itself(server):
 
 
 async def test_the_old_path_for_unwrapping_still_works(server):
-    answer = await server.call("read", "cubbyhole/response", token=await wrapped(server))
-    assert list(jsontext.loads(jsontext.dumps(answer.data))) == ["response"]
-    assert "sys/wrapping/unwrap" in answer.warnings[0]
+    response = await server.call("read", "cubbyhole/response", token=await wrapped(server))
+    assert list(jsontext.loads(jsontext.dumps(response.data))) == ["response"]
+    assert "sys/wrapping/unwrap" in response.warnings[0]
     await server.call("update", "cubbyhole/response", {"a": "b"})
     assert not (await server.call("read", "cubbyhole/response")).warnings
 

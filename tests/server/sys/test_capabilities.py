@@ -1,4 +1,4 @@
-"""What a token may do, as the API tells it, is what it can do."""
+"""The ``sys/capabilities`` endpoints report what a token is allowed to do."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ async def test_own_another_s_and_by_accessor(server):
     expected = {
         "kv-v1/a": ["list", "read"], "kv-v1/b": ["deny"], "kv-v1/c": ["deny"], "sys/mounts": ["read", "sudo"],
     }  # fmt: skip
-    asked = (
+    requests = (
         ("sys/capabilities-self", {}, token),
         ("sys/capabilities", {"token": token}, None),
         ("sys/capabilities-accessor", {"accessor": accessor}, None),
     )
-    for path, whose, by in asked:
-        assert (await server.call("update", path, paths | whose, by)).data == expected
+    for path, subject, by in requests:
+        assert (await server.call("update", path, paths | subject, by)).data == expected
 
 
 async def test_the_answer_for_a_single_path_has_both_formats(server):
     for body in ({"path": "kv-v1/a"}, {"paths": "kv-v1/a"}):
-        answer = await server.call("update", "sys/capabilities-self", body)
-        assert answer.data == {"capabilities": ["root"], "kv-v1/a": ["root"]}
+        response = await server.call("update", "sys/capabilities-self", body)
+        assert response.data == {"capabilities": ["root"], "kv-v1/a": ["root"]}
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""``sys/internal/counters/activity``: which clients are counted, and what the reports say."""
+"""``sys/internal/counters/activity``: which clients are counted, and the contents of the reports."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CONFIG = "sys/internal/counters/config"
 
 @pytest.fixture
 async def counting():
-    """A server that counts clients, in October."""
+    """A server with client counting enabled, whose clock is set to October 2026."""
     server = await Server().start()
     server.clock.now = parse_rfc3339("2026-10-05T12:00:00Z")
     await server.call("update", CONFIG, {"enabled": "enable"})
@@ -32,12 +32,13 @@ async def log_in(server, name):
     return (await server.call("update", f"auth/people/login/{name}", {"password": "x"})).auth["client_token"]
 
 
-async def use(server, *tokens, **how):
+async def use(server, *tokens, **request_fields):
     for token in tokens:
-        await server.call("read", "auth/token/lookup-self", token=token, **how)
+        await server.call("read", "auth/token/lookup-self", token=token, **request_fields)
 
 
 async def counted(server, path=f"{ACTIVITY}/monthly", **period):
+    """Return the numbers of entity clients and non-entity clients in a report."""
     data = (await server.call("read", path, period)).data
     total = data.get("total", data)
     return total["entity_clients"], total["non_entity_clients"]
@@ -50,7 +51,7 @@ async def export(server, **params):
 
 async def test_each_entity_and_each_combination_of_policies_is_a_client(counting):
     ann, again = await log_in(counting, "ann"), await log_in(counting, "ann")
-    await log_in(counting, "bob")  # who does nothing with the token
+    await log_in(counting, "bob")  # Bob never uses his token.
     same = [await counting.token(["default"]) for _ in range(2)]
     await use(counting, ann, again, *same, await counting.token(["default", "more"]))
     assert await counted(counting) == (1, 2)
@@ -58,7 +59,7 @@ async def test_each_entity_and_each_combination_of_policies_is_a_client(counting
         await counting.call("read", "sys/mounts", token=await counting.token(["none"]))
     assert await counted(counting) == (1, 2)
     (root,) = (await counting.call("read", f"{ACTIVITY}/monthly")).data["by_namespace"]
-    assert [(each["mount_path"], each["mount_type"], each["counts"]["clients"]) for each in root["mounts"]] == [
+    assert [(mount["mount_path"], mount["mount_type"], mount["counts"]["clients"]) for mount in root["mounts"]] == [
         ("auth/token/", "token/", 2), ("auth/people/", "userpass/", 1),
     ]  # fmt: skip
 
@@ -93,9 +94,9 @@ async def test_who_gets_certificates_over_acme_is_a_client(counting):
 
     for _ in range(2):  # the second time is a renewal
         await counting.tenant.store.run(issue)
-    found = (await counting.call("read", f"{ACTIVITY}/monthly")).data
-    assert (found["acme_clients"], found["clients"]) == (1, 1)
-    assert found["by_namespace"][0]["mounts"][0]["mount_type"] == "pki/"
+    report = (await counting.call("read", f"{ACTIVITY}/monthly")).data
+    assert (report["acme_clients"], report["clients"]) == (1, 1)
+    assert report["by_namespace"][0]["mounts"][0]["mount_type"] == "pki/"
 
 
 async def test_counts_survive_a_restart(counting):
@@ -122,7 +123,7 @@ async def test_a_namespace_sees_only_its_own_clients(counting):
     await use(counting, await counting.token(["default"]))
     assert await counted(counting) == (0, 2)
     team = (await counting.call("read", f"{ACTIVITY}/monthly", namespace="team/")).data
-    assert [each["namespace_path"] for each in team["by_namespace"]] == ["team/"]
+    assert [entry["namespace_path"] for entry in team["by_namespace"]] == ["team/"]
     assert team["clients"] == 1
 
 
@@ -151,12 +152,17 @@ async def test_the_export_names_every_client(counting):
         "update", "identity/entity-alias", {"name": "ann", "mount_accessor": accessor, "canonical_id": entity}
     )
     await use(counting, await log_in(counting, "ann"), await counting.token(["default"]))
-    found = {each["client_type"]: each for each in map(orjson.loads, (await export(counting)).splitlines())}
-    assert found["entity"]["client_id"] == entity
-    assert (found["entity"]["entity_alias_name"], found["entity"]["mount_path"]) == ("ann", "auth/people/")
-    assert found["non-entity-token"]["client_first_used_time"] == "2026-10-05T12:00:00Z"
+    clients_by_type = {
+        client["client_type"]: client for client in map(orjson.loads, (await export(counting)).splitlines())
+    }
+    assert clients_by_type["entity"]["client_id"] == entity
+    assert (clients_by_type["entity"]["entity_alias_name"], clients_by_type["entity"]["mount_path"]) == (
+        "ann",
+        "auth/people/",
+    )
+    assert clients_by_type["non-entity-token"]["client_first_used_time"] == "2026-10-05T12:00:00Z"
     rows = {row["client_type"]: row for row in csv.DictReader((await export(counting, format="csv")).splitlines())}
-    assert rows["entity"]["entity_name"] == "'=cmd()"  # no formula
+    assert rows["entity"]["entity_name"] == "'=cmd()"  # Escaped to prevent CSV formula injection.
     with pytest.raises(InvalidRequest, match="format"):
         await export(counting, format="xml")
 
@@ -175,7 +181,7 @@ async def test_reports_omit_namespaces_in_which_the_token_may_not_request_them(c
 
     async def namespaces(path):
         report = (await counting.call("read", path, token=token)).data
-        return {each["namespace_path"] for each in report["by_namespace"]} - {""}
+        return {entry["namespace_path"] for entry in report["by_namespace"]} - {""}
 
     response = await counting.call("read", f"{ACTIVITY}/export", token=token)
     rows = [orjson.loads(line) async for line in response.stream]

@@ -31,18 +31,18 @@ async def test_tokens_and_entities_are_counted(server, monkeypatch):
 async def test_the_router_is_shown_where_that_is_enabled(server):
     with pytest.raises(UnsupportedPath):
         await server.call("read", "sys/internal/inspect/router/root")
-    open_ = await Server(introspection_endpoint=True).start(("kv-v1",))
-    found = {m["mount_path"]: m for m in (await open_.call("read", "sys/internal/inspect/router/root")).data["root"]}
-    mount = open_.tenant.router.get("kv-v1/")
-    assert found["kv-v1/"]["storage_prefix"] == mount.prefix
-    assert found["token/"]["mount_type"] == "token"
-    assert "storage_prefix" not in (await open_.call("read", "sys/internal/inspect/router/uuid")).data["uuid"][0]
+    enabled = await Server(introspection_endpoint=True).start(("kv-v1",))
+    mounts = {m["mount_path"]: m for m in (await enabled.call("read", "sys/internal/inspect/router/root")).data["root"]}
+    mount = enabled.tenant.router.get("kv-v1/")
+    assert mounts["kv-v1/"]["storage_prefix"] == mount.prefix
+    assert mounts["token/"]["mount_type"] == "token"
+    assert "storage_prefix" not in (await enabled.call("read", "sys/internal/inspect/router/uuid")).data["uuid"][0]
     with pytest.raises(UnsupportedPath):
-        await open_.call("read", "sys/internal/inspect/router/none")
-    await open_.policy("p", 'path "sys/internal/inspect/*" { capabilities = ["read"] }')
+        await enabled.call("read", "sys/internal/inspect/router/none")
+    await enabled.policy("p", 'path "sys/internal/inspect/*" { capabilities = ["read"] }')
     with pytest.raises(PermissionDenied):
-        await open_.call("read", "sys/internal/inspect/router/root", token=await open_.token(["p"]))
-    await open_.core.stop()
+        await enabled.call("read", "sys/internal/inspect/router/root", token=await enabled.token(["p"]))
+    await enabled.core.stop()
 
 
 async def test_counters_are_each_namespaces_own(server):

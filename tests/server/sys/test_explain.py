@@ -15,8 +15,8 @@ path "sys/audit" { capabilities = ["read"] }
 """
 
 
-async def explain(server, **asked):
-    return (await server.call("update", "sys/internal/acl/explain", asked)).data
+async def explain(server, **params):
+    return (await server.call("update", "sys/internal/acl/explain", params)).data
 
 
 @pytest.fixture
@@ -53,16 +53,16 @@ async def test_the_rule_that_decides(server, token):
     ],
 )
 async def test_answers(server, token, asked, allowed, rule, reason):
-    found = await explain(server, token=token, **asked)
-    assert (found["allowed"], found["rule"]) == (allowed, rule)
-    assert reason in found["reason"]
+    explanation = await explain(server, token=token, **asked)
+    assert (explanation["allowed"], explanation["rule"]) == (allowed, rule)
+    assert reason in explanation["reason"]
 
 
 async def test_by_accessor_and_for_root(server, token):
     accessor = (await server.lookup(token))["accessor"]
     assert (await explain(server, accessor=accessor, path="kv-v1/a"))["rule"] == "kv-v1/*"
-    found = await explain(server, token=server.root, path="kv-v1/a")
-    assert (found["allowed"], found["policies"]) == (True, {"root": ["root"]})
+    explanation = await explain(server, token=server.root, path="kv-v1/a")
+    assert (explanation["allowed"], explanation["policies"]) == (True, {"root": ["root"]})
 
 
 async def test_only_with_sudo_and_for_what_there_is(server, token):
@@ -85,23 +85,23 @@ async def test_only_with_sudo_and_for_what_there_is(server, token):
 async def test_a_path_may_begin_with_its_namespace(server):
     await server.call("update", "sys/namespaces/team")
     await server.policy("app", 'path "team/sys/mounts" { capabilities = ["read"] }')
-    found = await explain(server, token=await server.token(["app"]), path="team/sys/mounts")
-    assert (found["allowed"], found["rule"]) == (True, "team/sys/mounts")
-    made = await server.call("update", "auth/token/create", {"policies": ["default"]}, namespace="team/")
-    found = await explain(server, token=made.auth["client_token"], path="team/auth/token/lookup-self")
-    assert (found["allowed"], found["rule"]) == (True, "auth/token/lookup-self")
+    explanation = await explain(server, token=await server.token(["app"]), path="team/sys/mounts")
+    assert (explanation["allowed"], explanation["rule"]) == (True, "team/sys/mounts")
+    created = await server.call("update", "auth/token/create", {"policies": ["default"]}, namespace="team/")
+    explanation = await explain(server, token=created.auth["client_token"], path="team/auth/token/lookup-self")
+    assert (explanation["allowed"], explanation["rule"]) == (True, "auth/token/lookup-self")
 
 
 @pytest.mark.parametrize(
     ("path", "warned"), [("kv-v2/a", True), ("nowhere/a", True), ("kv-v2/data/a", False), ("kv-v1/a", False)]
 )
 async def test_a_path_that_no_request_has_is_pointed_out(server, token, path, warned):
-    """Such as that of a key-value secret on the command line."""
-    answer = await server.call("update", "sys/internal/acl/explain", {"token": token, "path": path})
-    assert bool(answer.warnings) == warned
+    """An example is the command-line path of a KV version 2 secret, which lacks ``data/``."""
+    response = await server.call("update", "sys/internal/acl/explain", {"token": token, "path": path})
+    assert bool(response.warnings) == warned
 
 
 async def test_policies_that_do_not_exist_are_named(server):
     token = await server.token(["mistyped"])
-    answer = await server.call("update", "sys/internal/acl/explain", {"token": token, "path": "kv-v1/a"})
-    assert list(answer.warnings) == ["The token has policies that do not exist: mistyped"]
+    response = await server.call("update", "sys/internal/acl/explain", {"token": token, "path": "kv-v1/a"})
+    assert list(response.warnings) == ["The token has policies that do not exist: mistyped"]

@@ -1,4 +1,4 @@
-"""What Vault's clients ask about features that this server does not have, or always has."""
+"""Endpoints that Vault clients query for features that Caveau either lacks or always enables."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def test_features_are_listed(server):
 
 
 async def test_two_entities_never_have_the_same_name(server):
-    """Which is what force-identity-deduplication is about."""
+    """This is the guarantee of the force-identity-deduplication flag."""
     first = (await server.call("update", "identity/entity", {"name": "Ann"})).data["id"]
     await server.call("update", "identity/entity", {"name": "ann", "metadata": {"a": "b"}})
     assert (await server.call("list", "identity/entity/id")).data["keys"] == [first]

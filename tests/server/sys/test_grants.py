@@ -1,4 +1,4 @@
-"""``sys/grants``: who may change grants, how they combine with policies, and what happens to them later."""
+"""``sys/grants``: who may change grants, how they combine with policies, and how they follow mounts and secrets."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ async def test_grants_are_replaced_patched_listed_and_deleted(server, ann):
     await server.grant("ann", {"v1/": None, "v2/taxes/2026": "writer"})
     assert await server.grants("Ann") == {"v2/family/": "reader", "v2/taxes/2026": "writer"}
     assert (await server.call("list", "sys/grants/entity/name/")).data["keys"] == ["ann"]
-    found = (await server.call("read", "sys/grants", {"path": "v2/family/wifi"})).data["grants"]
-    assert [(each["kind"], each["name"], each["path"]) for each in found] == [("entity", "ann", "v2/family/")]
+    matches = (await server.call("read", "sys/grants", {"path": "v2/family/wifi"})).data["grants"]
+    assert [(grant["kind"], grant["name"], grant["path"]) for grant in matches] == [("entity", "ann", "v2/family/")]
     assert await server.allows(ann, "read", "v2/data/family/wifi")
     await server.call("delete", ANN)
     assert not await server.allows(ann, "read", "v2/data/family/wifi")
@@ -160,7 +160,7 @@ async def test_a_grant_applies_only_in_its_namespace(server, ann):
     await server.grant("ann", {"v1/": "reader"})
     assert not await server.allows(ann, "read", "team/v1/a")
     holders = (await server.call("read", "sys/internal/acl/who-can", {"path": "team/v1/a"})).data["holders"]
-    assert [each["name"] for each in holders if each["kind"] == "entity"] == ["bob"]
+    assert [holder["name"] for holder in holders if holder["kind"] == "entity"] == ["bob"]
     with pytest.raises(InvalidRequest):
         await server.grant("ann", {"team/v1/": "reader"})
 
@@ -176,7 +176,7 @@ async def test_introspection_and_search_understand_grants(server, ann):
     explained = await call("update", "internal/acl/explain", {"token": ann, "path": path}, None)
     assert (explained["allowed"], explained["policies"]) == (True, {source: ["read"]})
     holders = (await call("read", "internal/acl/who-can", {"path": path}, None))["holders"]
-    assert [each["policies"] for each in holders if each["kind"] == "entity"] == [[source]]
+    assert [holder["policies"] for holder in holders if holder["kind"] == "entity"] == [[source]]
     resultant = await call("read", "internal/ui/resultant-acl")
     assert resultant["glob_paths"]["v2/data/family/kids/"] == {"capabilities": ["read"]}
     assert resultant["exact_paths"]["v2/metadata/family/"] == {"capabilities": ["list"]}
@@ -244,7 +244,7 @@ async def test_an_editor_cannot_move_a_restriction_away(server, ann, restricted)
 
 
 def generated_reader(folder):
-    """The text that the UI wrote for the reader of a top-level folder in a version 2 mount."""
+    """Return the policy that the UI used to generate for a reader of a top-level folder in a KV version 2 mount."""
     text = "".join(
         f'path "v2/{endpoint}/{folder}/*" {{\n  capabilities = ["read", "list"]\n}}\n'
         for endpoint in ("data", "metadata", "detailed-metadata")
@@ -264,8 +264,8 @@ async def test_generated_policies_are_recognized_flagged_and_converted(server, a
     for name, text in policies.items():
         await server.policy(name, text)
     await server.call("update", "identity/entity/name/ann", {"policies": list(policies)})
-    found = (await server.call("read", "sys/grants/generated-policies/entity/name/ann")).data["policies"]
-    assert {name: each["flags"] for name, each in found.items()} == {
+    generated = (await server.call("read", "sys/grants/generated-policies/entity/name/ann")).data["policies"]
+    assert {name: policy["flags"] for name, policy in generated.items()} == {
         "v2-family-reader": [], "v2-reader": ["wildcard"], "v2-x-reader": ["extra_rules"],
         "v2-taxes-reader": ["extra_rules"],
     }  # fmt: skip

@@ -1,4 +1,6 @@
-"""What load balancers ask: the status code says how the server stands, and can be chosen."""
+"""``sys/health`` and related endpoints. The status code reports the server's state, and load balancers can override
+it.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +15,8 @@ CODES = {"activecode": "210", "standbycode": "211", "sealedcode": "212", "uninit
 
 
 async def health(server: Server, **query: str):
-    answer = await server.call("read", "sys/health", query, "")
-    return answer.status, answer.data
+    response = await server.call("read", "sys/health", query, "")
+    return response.status, response.data
 
 
 async def test_uninitialised_sealed_active(server):
@@ -41,9 +43,9 @@ async def test_the_answer_has_all_fields_of_vault_and_a_version_that_clients_can
         assert body[name] == 0
     assert body["enterprise"] is False
     seal = (await server.call("read", "sys/seal-status", token="")).data
-    for told in (body, seal):
-        assert re.fullmatch(r"\d+\.\d+\.\d+", told["version"])
-        assert told["caveau_version"] == __version__
+    for data in (body, seal):
+        assert re.fullmatch(r"\d+\.\d+\.\d+", data["version"])
+        assert data["caveau_version"] == __version__
 
 
 async def test_a_server_without_others_tells_that_nobody_leads(server):
@@ -54,18 +56,18 @@ async def test_a_server_without_others_tells_that_nobody_leads(server):
 
 
 async def test_a_server_that_is_opening_says_that_it_is_sealed(server, monkeypatch):
-    """Clients go on as soon as it says otherwise."""
-    serve, told = server.core.serve, []
+    """Clients proceed as soon as the server reports that it is unsealed."""
+    serve, sealed_states = server.core.serve, []
 
-    async def observed(**how: bool) -> None:
-        told.append((await server.call("read", "sys/seal-status", token="")).data["sealed"])
-        await serve(**how)
+    async def observed(**options: bool) -> None:
+        sealed_states.append((await server.call("read", "sys/seal-status", token="")).data["sealed"])
+        await serve(**options)
 
     monkeypatch.setattr(server.core, "serve", observed)
     await server.seal()
     await server.unseal()
-    told.append((await server.call("read", "sys/seal-status", token="")).data["sealed"])
-    assert told == [True, False]
+    sealed_states.append((await server.call("read", "sys/seal-status", token="")).data["sealed"])
+    assert sealed_states == [True, False]
 
 
 @pytest.mark.parametrize("code", ["0", "99", "199", "600", "-1", "x", "²", "200.5"])
@@ -106,8 +108,8 @@ async def test_sealing_takes_a_token_with_sudo(server):
 
 
 async def test_the_one_node_is_listed_and_active(server):
-    (tenant,) = (await server.call("read", "sys/ha-status")).data["nodes"]
-    assert tenant["active_node"]
-    assert tenant["hostname"]
+    (node,) = (await server.call("read", "sys/ha-status")).data["nodes"]
+    assert node["active_node"]
+    assert node["hostname"]
     with pytest.raises(PermissionDenied):
         await server.call("read", "sys/ha-status", token="")

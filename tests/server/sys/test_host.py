@@ -1,4 +1,4 @@
-"""The machine, the versions that ran, and the settings without their secrets."""
+"""Host information, version history, and the sanitized configuration."""
 
 from __future__ import annotations
 
@@ -59,11 +59,11 @@ async def test_settings_are_shown_without_secrets():
         seals=(SealConfig(type="static", options={"current_key": "hunter2"}),),
         default_lease_ttl=60.0,
     ).start()
-    shown = (await server.call("read", "sys/config/state/sanitized")).data
-    assert shown["default_lease_ttl"] == 60
-    assert shown["storage"]["type"] == "inmem"
-    assert shown["seals"] == [{"type": "static", "name": "static", "priority": 0, "disabled": False}]
-    assert b"hunter2" not in orjson.dumps(shown)
+    config = (await server.call("read", "sys/config/state/sanitized")).data
+    assert config["default_lease_ttl"] == 60
+    assert config["storage"]["type"] == "inmem"
+    assert config["seals"] == [{"type": "static", "name": "static", "priority": 0, "disabled": False}]
+    assert b"hunter2" not in orjson.dumps(config)
     await server.core.stop()
 
 
@@ -72,7 +72,7 @@ async def test_settings_of_a_cluster_are_shown_without_secrets(server, monkeypat
     monkeypatch.setattr(
         server.core, "config", replace(server.core.config, storage=StorageConfig(type="raft", options=options))
     )
-    shown = (await server.call("read", "sys/config/state/sanitized")).data
-    assert shown["storage"]["raft"] == {"max_entry_size": "", "node_id": "n1", "path": "/data"}
-    assert shown["seals"][0]["type"] == "shamir"
-    assert b"hunter2" not in orjson.dumps(shown)
+    config = (await server.call("read", "sys/config/state/sanitized")).data
+    assert config["storage"]["raft"] == {"max_entry_size": "", "node_id": "n1", "path": "/data"}
+    assert config["seals"][0]["type"] == "shamir"
+    assert b"hunter2" not in orjson.dumps(config)

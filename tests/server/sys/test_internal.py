@@ -1,4 +1,4 @@
-"""What user interfaces and generators are told: the mounts one may see, and an OpenAPI document."""
+"""Internal endpoints for UIs and code generators: the mounts visible to a caller, and the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ async def test_callers_without_a_token_see_few_fields_of_a_visible_mount(server)
 
 
 async def test_which_mount_serves_a_path(server):
-    found = (await server.call("read", f"{UI}/kv-v2/some/secret")).data
-    assert (found["path"], found["type"], found["options"]) == ("kv-v2/", "kv", {"version": "2"})
-    assert found["config"]["max_lease_ttl"] == 768 * 3600
+    mount = (await server.call("read", f"{UI}/kv-v2/some/secret")).data
+    assert (mount["path"], mount["type"], mount["options"]) == ("kv-v2/", "kv", {"version": "2"})
+    assert mount["config"]["max_lease_ttl"] == 768 * 3600
     weak = await server.token(["default"])
     for path, token in (("kv-v2", weak), ("none", weak), ("none", None), ("kv-v2", "")):
         with pytest.raises(PermissionDenied):
@@ -59,25 +59,25 @@ async def test_how_long_what_is_deleted_can_be_restored():
 
 async def test_resultant_acl(server):
     await server.policy("p", 'path "a" { capabilities = ["read"] }\npath "b/*" { capabilities = ["list"] }')
-    token = await server.token(["p"])  # the default policy lets it ask
-    shown = (await server.call("read", "sys/internal/ui/resultant-acl", token=token)).data
-    assert shown["exact_paths"]["a"]["capabilities"] == ["read"]
-    assert shown["glob_paths"]["b/"]["capabilities"] == ["list"]
-    assert shown["root"] is False
+    token = await server.token(["p"])  # The default policy allows reading the resultant ACL.
+    resultant = (await server.call("read", "sys/internal/ui/resultant-acl", token=token)).data
+    assert resultant["exact_paths"]["a"]["capabilities"] == ["read"]
+    assert resultant["glob_paths"]["b/"]["capabilities"] == ["list"]
+    assert resultant["root"] is False
     assert (await server.call("read", "sys/internal/ui/resultant-acl")).data["root"] is True
 
 
 async def test_a_token_learns_which_of_its_own_rules_decides(server):
     await server.policy("p", 'path "kv-v1/*" { capabilities = ["read"] }')
 
-    async def asked(token, **request):
+    async def explain(token, **request):
         return (await server.call("read", "sys/internal/ui/resultant-acl", request, token)).data
 
     token = await server.token(["p"])
-    found = await asked(token, path="kv-v1/a", operation="delete")
-    assert (found["allowed"], found["rule"], found["policies"]) == (False, "kv-v1/*", {"p": ["read"]})
-    assert (await asked(token, path="kv-v1/a"))["allowed"] is True
-    assert await asked(token, path="sys/audit") == {
+    explanation = await explain(token, path="kv-v1/a", operation="delete")
+    assert (explanation["allowed"], explanation["rule"], explanation["policies"]) == (False, "kv-v1/*", {"p": ["read"]})
+    assert (await explain(token, path="kv-v1/a"))["allowed"] is True
+    assert await explain(token, path="sys/audit") == {
         "operation": "read",
         "path": "sys/audit",
         "allowed": False,
@@ -86,33 +86,33 @@ async def test_a_token_learns_which_of_its_own_rules_decides(server):
         "reason": "no rule for this path",
     }
     with pytest.raises(PermissionDenied):
-        await asked(await server.token(["p"], no_default_policy=True), path="kv-v1/a")
+        await explain(await server.token(["p"], no_default_policy=True), path="kv-v1/a")
 
 
 @pytest.mark.parametrize("generic", [False, True])
 async def test_the_openapi_document_is_whole(server, generic):
-    """What generators stumble over: ids used twice, parameters of the path that nothing declares (OpenAPI 3.0.2)."""
-    answer = await server.call("read", "sys/internal/specs/openapi", {"generic_mount_paths": generic})
-    document = orjson.loads(orjson.dumps(answer.data))
+    """Code generators fail on duplicate operation IDs and on undeclared path parameters (OpenAPI 3.0.2)."""
+    response = await server.call("read", "sys/internal/specs/openapi", {"generic_mount_paths": generic})
+    document = orjson.loads(orjson.dumps(response.data))
     assert document["openapi"].startswith("3.0.")
     assert ("/{kv_v2_mount_path}/data/{path}" if generic else "/kv-v2/data/{path}") in document["paths"]
     ids = []
     for path, item in document["paths"].items():
         assert path.startswith("/")
-        declared = [each["name"] for each in item.get("parameters", []) if each["in"] == "path"]
+        declared = [parameter["name"] for parameter in item.get("parameters", []) if parameter["in"] == "path"]
         assert sorted(declared) == sorted(re.findall(r"\{(\w+)\}", path)), path
         for verb in item.keys() & {"get", "post", "patch", "delete"}:
             ids.append(item[verb]["operationId"])
             assert item[verb]["responses"]
-            names = [(each["name"], each["in"]) for each in item[verb].get("parameters", [])]
+            names = [(parameter["name"], parameter["in"]) for parameter in item[verb].get("parameters", [])]
             assert len(names) == len(set(names)), path
     assert len(ids) == len(set(ids))
 
 
 async def test_what_can_be_listed_and_scanned_is_named_after_the_list(server):
     """Generated clients have a method of this name."""
-    answer = await server.call("read", "sys/internal/specs/openapi")
-    paths = orjson.loads(orjson.dumps(answer.data))["paths"]
+    response = await server.call("read", "sys/internal/specs/openapi")
+    paths = orjson.loads(orjson.dumps(response.data))["paths"]
     assert paths["/sys/namespaces/"]["get"]["operationId"] == "list-namespaces"
 
 
@@ -133,20 +133,20 @@ async def test_others_hardly_wait_for_the_openapi_document_of_many_mounts(server
     for number in range(300):
         await server.call("update", f"sys/mounts/m{number}", {"type": "kv-v2"})
     async with watched_steps() as steps:
-        answer = render(await server.call("read", "sys/internal/specs/openapi"), "id")
-    assert len(orjson.loads(answer.body)["paths"]) > 3000
+        response = render(await server.call("read", "sys/internal/specs/openapi"), "id")
+    assert len(orjson.loads(response.body)["paths"]) > 3000
     steps.check()
 
 
 async def test_answers_are_as_the_openapi_document_describes_them(server):
-    """Of operations that show something else than what can be written there. Others: see test_standby_routes.py."""
+    """Covers operations whose response differs from their request body. See test_standby_routes.py for the others."""
     await server.call("update", "sys/mounts/pki", {"type": "pki"})
     await server.call("update", "sys/auth/approle", {"type": "approle"})
     await server.call("update", "auth/approle/role/r", {"token_policies": "default"})
     await server.call("update", "sys/internal/counters/config", {"enabled": "enable"})
     document = orjson.loads(dumps((await server.call("read", "sys/internal/specs/openapi")).data))
     wrapped = (await server.call("read", "sys/mounts", wrap_ttl=60)).wrap_info.token
-    asked = {
+    requests = {
         ("update", "pki/root/generate/{exported}"): {"exported": "exported", "common_name": "Root", "key_type": "ec"},
         ("update", "pki/roles/{name}"): {"name": "web", "allow_any_name": True, "key_type": "ec"},
         ("update", "pki/issue/{role}"): {"role": "web", "common_name": "a.example"},
@@ -169,8 +169,8 @@ async def test_answers_are_as_the_openapi_document_describes_them(server):
         )},
     }  # fmt: skip
     problems = {}
-    for (op, template), body in asked.items():
-        answer = orjson.loads(dumps((await server.call(op, template.format(**body), body)).data))
+    for (op, template), body in requests.items():
+        data = orjson.loads(dumps((await server.call(op, template.format(**body), body)).data))
         schema = schema_of(document, op, template, template)
-        problems[template] = [*wrong(schema, answer), *([] if schema else ["not described"])]
-    assert {path: found for path, found in problems.items() if found} == {}
+        problems[template] = [*wrong(schema, data), *([] if schema else ["not described"])]
+    assert {path: violations for path, violations in problems.items() if violations} == {}

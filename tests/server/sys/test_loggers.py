@@ -1,4 +1,4 @@
-"""Levels of loggers, and the log as it is made."""
+"""Log levels (``sys/loggers``) and log streaming (``sys/monitor``)."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ async def levels(server, path="sys/loggers"):
 
 
 async def test_levels_of_loggers(server):
-    found = await levels(server)
-    assert (found["core"], found["node"]) == ("info", "info")
+    initial = await levels(server)
+    assert (initial["core"], initial["node"]) == ("info", "info")
     await server.call("update", "sys/loggers", {"level": "debug"})
     assert set((await levels(server)).values()) == {"debug"}
     await server.call("update", "sys/loggers/core", {"level": "trace"})
@@ -64,7 +64,7 @@ async def test_a_logger_that_is_not_there_has_no_level(server):
 
 
 async def watching(client, server, query):
-    """The reader of a watcher's connection, its headers read."""
+    """Connect to ``sys/monitor`` and return the response headers, the reader and the writer."""
     host, port = client.listener.address.rsplit(":", 1)
     reader, writer = await asyncio.open_connection(host, int(port))
     writer.write(f"GET /v1/sys/monitor{query} HTTP/1.1\r\nHost: t\r\nX-Vault-Token: {server.root}\r\n\r\n".encode())
@@ -73,6 +73,7 @@ async def watching(client, server, query):
 
 
 async def chunk(reader):
+    """Read one chunk of a chunked HTTP response."""
     size = int(await reader.readline(), 16)
     return (await reader.readexactly(size + 2))[:-2]
 
@@ -91,7 +92,7 @@ async def test_lines_come_as_they_are_made_until_the_server_seals_or_stops(serve
         rest = await reader.read()
         assert rest.endswith(b"0\r\n\r\n")
         writer.close()
-    assert not any(isinstance(each, monitor.Monitor) for each in logging.getLogger().handlers)
+    assert not any(isinstance(handler, monitor.Monitor) for handler in logging.getLogger().handlers)
     assert not LOG.isEnabledFor(logging.DEBUG)
 
 

@@ -1,4 +1,4 @@
-"""What the server counts of itself while it answers."""
+"""The telemetry that the server reports at ``sys/metrics``."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from caveau.tests.server.overhttp import serving
 
 
 async def samples(server):
-    found = orjson.loads((await server.call("read", "sys/metrics")).body)
-    return {each["Name"]: each["Count"] for each in (*found["Samples"], *found["Counters"])}
+    metrics = orjson.loads((await server.call("read", "sys/metrics")).body)
+    return {metric["Name"]: metric["Count"] for metric in (*metrics["Samples"], *metrics["Counters"])}
 
 
 async def gauges(server):
-    found = orjson.loads((await server.call("read", "sys/metrics")).body)["Gauges"]
-    return {(each["Name"], *sorted(each["Labels"].items())): each["Value"] for each in found}
+    metrics = orjson.loads((await server.call("read", "sys/metrics")).body)["Gauges"]
+    return {(metric["Name"], *sorted(metric["Labels"].items())): metric["Value"] for metric in metrics}
 
 
 @pytest.fixture
@@ -38,7 +38,8 @@ async def test_requests_are_timed_by_operation_and_mount(server):
     after = await samples(server)
     assert after["vault.route.read.kv-v2-"] == 3
     assert after["vault.route.create.kv-v2-"] == 1
-    assert after["vault.core.handle_request"] - before["vault.core.handle_request"] == 4  # and one for the metrics
+    # Includes the metrics request.
+    assert after["vault.core.handle_request"] - before["vault.core.handle_request"] == 4
     assert after["vault.core.check_token"] - before["vault.core.check_token"] == 4
     assert after["vault.token.lookup"] - before["vault.token.lookup"] == 4
     assert after["vault.cache.hit"] > before["vault.cache.hit"]
@@ -49,30 +50,30 @@ async def test_requests_that_fail_are_timed_too(server):
         with pytest.raises(PermissionDenied):
             await server.call("read", "kv-v2/data/a", token="none")
     before = await samples(server)
-    assert before["vault.core.handle_request"] >= 3  # the set-up, and the two
-    assert "vault.route.read.kv-v2-" not in before  # they did not get there
+    assert before["vault.core.handle_request"] >= 3  # The setup request and the two denied ones.
+    assert "vault.route.read.kv-v2-" not in before  # They never reached the engine.
 
 
 async def test_the_size_of_the_mount_tables(server):
     before = await gauges(server)
     await server.call("update", "sys/mounts/other", {"type": "kv"})
-    found = await gauges(server)
+    after = await gauges(server)
     cluster = ("cluster", server.core.cluster["cluster_name"])
     entries, logical = "vault.core.mount_table.num_entries", ("type", "logical")
     shared = entries, cluster, ("local", "false"), logical
-    assert found[shared] == before[shared] + 1
-    assert found[entries, cluster, ("local", "true"), logical] == 1  # cubbyhole
-    assert found["vault.core.mount_table.size", cluster, ("local", "false"), ("type", "auth")] > 100
-    assert found["vault.core.unsealed", cluster] == 1
-    assert found["vault.runtime.alloc_bytes",] > 1 << 20
+    assert after[shared] == before[shared] + 1
+    assert after[entries, cluster, ("local", "true"), logical] == 1  # cubbyhole
+    assert after["vault.core.mount_table.size", cluster, ("local", "false"), ("type", "auth")] > 100
+    assert after["vault.core.unsealed", cluster] == 1
+    assert after["vault.runtime.alloc_bytes",] > 1 << 20
 
 
 async def test_prometheus_is_chosen_by_the_format_or_by_what_is_accepted(server):
-    asked = await server.call("read", "sys/metrics", {"format": "prometheus"})
-    assert asked.content_type == "text/plain; version=0.0.4; charset=utf-8"
-    assert b"\nvault_core_unsealed{cluster=" in asked.body
+    by_format = await server.call("read", "sys/metrics", {"format": "prometheus"})
+    assert by_format.content_type == "text/plain; version=0.0.4; charset=utf-8"
+    assert b"\nvault_core_unsealed{cluster=" in by_format.body
     accepted = await server.call("read", "sys/metrics", headers={"accept": "application/openmetrics-text;version=1.0"})
-    assert accepted.content_type == asked.content_type
+    assert accepted.content_type == by_format.content_type
 
 
 async def test_a_format_that_is_none(server):
@@ -100,9 +101,9 @@ async def test_a_listener_can_give_metrics_to_anyone_and_sealed_too(server):
         assert (await client.ask("GET", "/v1/sys/in-flight-req", token="")).status == 403
         await server.seal()
         for query, accept in (("?format=prometheus", None), ("", "application/openmetrics-text;version=1.0.0")):
-            answer = await client.ask("GET", f"/v1/sys/metrics{query}", token="", accept=accept)
-            assert answer.status == 200
-            assert b'vault_core_unsealed{cluster="' in answer.body
+            response = await client.ask("GET", f"/v1/sys/metrics{query}", token="", accept=accept)
+            assert response.status == 200
+            assert b'vault_core_unsealed{cluster="' in response.body
         assert (await client.ask("GET", "/v1/sys/mounts")).status == 503
     async with serving(server) as client:
         assert (await client.ask("GET", "/v1/sys/metrics", token="")).status == 503
@@ -123,8 +124,8 @@ async def test_requests_in_flight(server):
 
 async def test_tokens_are_counted_when_they_are_made(server):
     await server.token(["default"], ttl="30m")
-    found = orjson.loads((await server.call("read", "sys/metrics")).body)["Counters"]
-    (counter,) = [each for each in found if each["Name"] == "vault.token.creation"]
+    metrics = orjson.loads((await server.call("read", "sys/metrics")).body)["Counters"]
+    (counter,) = [metric for metric in metrics if metric["Name"] == "vault.token.creation"]
     assert (counter["Count"], counter["Labels"]) == (
         1,
         {
@@ -139,8 +140,8 @@ async def test_entities_are_counted_when_a_login_makes_them(server):
     await server.call("update", "auth/userpass/users/u", {"password": "p"})
     for _ in range(2):
         await server.call("update", "auth/userpass/login/u", {"password": "p"}, token="")
-    found = orjson.loads((await server.call("read", "sys/metrics")).body)["Counters"]
-    (counter,) = [each for each in found if each["Name"] == "vault.identity.entity.creation"]
+    metrics = orjson.loads((await server.call("read", "sys/metrics")).body)["Counters"]
+    (counter,) = [metric for metric in metrics if metric["Name"] == "vault.identity.entity.creation"]
     assert (counter["Count"], counter["Labels"]) == (
         1,
         {
@@ -188,7 +189,7 @@ async def test_durations_have_the_same_names_as_in_vault(server):
     await server.call("update", "auth/token/renew", {"token": token})
     await server.call("update", "sys/leases/revoke-prefix/auth/token/create")
     with pytest.raises(CaveauError):
-        await server.call("update", "sys/leases/lookup", {"lease_id": "none"})  # what fails is timed too
+        await server.call("update", "sys/leases/lookup", {"lease_id": "none"})  # Failed requests are timed too.
     after = await samples(server)
     for name in (
         "policy.set_policy", "policy.get_policy", "policy.list_policies", "policy.delete_policy",
@@ -201,8 +202,12 @@ async def test_durations_have_the_same_names_as_in_vault(server):
 
 async def test_gauges_cover_the_namespaces_in_use(server):
     async def gauge(name, **labels):
-        found = orjson.loads((await server.call("read", "sys/metrics")).body)["Gauges"]
-        return sum(each["Value"] for each in found if each["Name"] == name and labels.items() <= each["Labels"].items())
+        metrics = orjson.loads((await server.call("read", "sys/metrics")).body)["Gauges"]
+        return sum(
+            metric["Value"]
+            for metric in metrics
+            if metric["Name"] == name and labels.items() <= metric["Labels"].items()
+        )
 
     before = await gauge("vault.core.mount_table.num_entries", type="logical", local="false")
     await server.call("update", "sys/namespaces/n")
@@ -218,10 +223,10 @@ async def test_gauges_cover_the_namespaces_in_use(server):
 
 
 async def test_tokens_and_entities_are_counted_now_and_then(server):
-    before = {each.key: each.value for each in await usage.measure(server.core.namespaces)}
+    before = {metric.key: metric.value for metric in await usage.measure(server.core.namespaces)}
     await server.token(["default"])
     await server.call("update", "identity/entity", {"name": "e"})
-    after = {each.key: each.value for each in await usage.measure(server.core.namespaces)}
+    after = {metric.key: metric.value for metric in await usage.measure(server.core.namespaces)}
     labels = {"cluster": server.core.cluster["cluster_name"], "namespace": "root"}
     tokens = value("token.count", 0, **labels).key
     assert after[tokens] == before[tokens] + 1
@@ -239,21 +244,21 @@ async def test_leases_are_counted_by_the_time_when_they_expire(labelled):
     server = await Server(telemetry=telemetry).start()
     await server.call("update", "sys/namespaces/n")
     server.clock.advance(1800 - server.clock.time() % 1800)
-    began = server.clock.time()
+    start = server.clock.time()
     for minutes, at in ((14, ""), (16, ""), (44, ""), (46, ""), (149, ""), (151, ""), (10, "n/")):
         await server.token(["default"], ttl=f"{minutes}m", at=f"{at}auth/token/create")
-    found = {
-        (dict(each.key.labels)["expiring"], dict(each.key.labels).get("namespace")): each.value
-        for each in await usage.measure(server.core.namespaces)
-        if each.key.name == "expire.leases.by_expiration"
+    buckets = {
+        (dict(metric.key.labels)["expiring"], dict(metric.key.labels).get("namespace")): metric.value
+        for metric in await usage.measure(server.core.namespaces)
+        if metric.key.name == "expire.leases.by_expiration"
     }
 
     def expiring(hours):
-        return f"{datetime.fromtimestamp(began + hours * 3600, UTC):%Y-%m-%d %H:%M:%S} +0000 UTC"
+        return f"{datetime.fromtimestamp(start + hours * 3600, UTC):%Y-%m-%d %H:%M:%S} +0000 UTC"
 
     root = "root" if labelled else None
-    there = {(expiring(0), "n/"): 1, (expiring(0), root): 1} if labelled else {(expiring(0), root): 2}
-    assert found == {**there, (expiring(0.5), root): 2, (expiring(1), root): 1, (expiring(2.5), root): 1}
+    first_bucket = {(expiring(0), "n/"): 1, (expiring(0), root): 1} if labelled else {(expiring(0), root): 2}
+    assert buckets == {**first_bucket, (expiring(0.5), root): 2, (expiring(1), root): 1, (expiring(2.5), root): 1}
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("10m", 600), ("none", 0), ("", 0), ("0", 0)])

@@ -1,4 +1,4 @@
-"""Mounting, tuning, moving and unmounting, and what is left of it (nothing)."""
+"""Mounting, tuning, remounting and unmounting, which must leave no data behind."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def fields(response: Response) -> Any:
 
 
 async def settled(server: Server) -> None:
-    """Wait for what the node does in the background."""
+    """Wait for the server's background tasks to finish."""
     await asyncio.gather(*server.tenant.running())
 
 
@@ -39,9 +39,9 @@ async def test_mount_show_unmount(server):
     await server.call(
         "update", "sys/mounts/team/a", {"type": "kv", "description": "d", "config": {"default_lease_ttl": "1h"}}
     )
-    shown = (await mounts(server))["team/a/"]
-    assert (shown["type"], shown["description"], shown["config"]["default_lease_ttl"]) == ("kv", "d", 3600)
-    assert shown["accessor"].startswith("kv_")
+    details = (await mounts(server))["team/a/"]
+    assert (details["type"], details["description"], details["config"]["default_lease_ttl"]) == ("kv", "d", 3600)
+    assert details["accessor"].startswith("kv_")
     await server.call("update", "team/a/x", {"v": 1})
     await server.call("delete", "sys/mounts/team/a")
     assert "team/a/" not in await mounts(server)
@@ -68,11 +68,11 @@ async def test_mounting_reads_no_other_mount(server, monkeypatch):
         await server.call("update", f"sys/mounts/team/{number}", {"type": "kv"})
     read, get = [], Transaction.get
 
-    def noted(txn, key):
+    def recording_get(txn, key):
         read.append(key)
         return get(txn, key)
 
-    monkeypatch.setattr(Transaction, "get", noted)
+    monkeypatch.setattr(Transaction, "get", recording_get)
     await server.call("update", "sys/mounts/other", {"type": "kv"})
     for taken in ("team", "team/3", "team/3/x"):
         with pytest.raises(InvalidRequest, match="already in use"):
@@ -140,7 +140,7 @@ async def test_a_secret_written_during_an_upgrade_is_there_or_refused(monkeypatc
 
 
 async def fill(server: Server, mount: str, count: int) -> str:
-    """Secrets at several depths; gives the mount's folder in the store."""
+    """Write ``count`` secrets at several depths, and return the mount's storage prefix."""
     for number in range(count):
         await server.call("update", f"{mount}/{'d/' * (number % 4)}{number}", {"v": number})
     prefix = server.tenant.router.get(f"{mount}/").prefix
@@ -161,10 +161,10 @@ async def test_unmounting_deletes_everything(server):
 
 async def test_an_unmount_that_was_cut_off_ends_after_the_next_unseal(server, monkeypatch):
     prefix = await fill(server, "kv-v1", 20)
-    commit, left = server.store.commit, iter(range(1))
+    commit, allowed_commits = server.store.commit, iter(range(1))
 
     def failing(batch):
-        if next(left, None) is None:
+        if next(allowed_commits, None) is None:
             raise StoreError("the disk is gone")
         return commit(batch)
 
@@ -220,28 +220,28 @@ async def test_unmounting_what_is_not_there_or_must_stay(server):
 
 
 async def test_engines_are_cleaned_up_when_they_are_disabled_or_reloaded(server, monkeypatch):
-    told = []
+    cleaned_up = []
     for path in ("kv-v1", "kv-v2"):
         engine = server.tenant.router.get(f"{path}/").engine
 
         async def cleanup(path=path):
-            told.append(path)
+            cleaned_up.append(path)
             raise RuntimeError("cannot say goodbye")
 
         monkeypatch.setattr(engine, "cleanup", cleanup)
     await server.call("delete", "sys/mounts/kv-v1")
     await server.call("update", "sys/plugins/reload/backend", {"mounts": ["kv-v2"]})
     await settled(server)
-    assert told == ["kv-v1", "kv-v2"]
+    assert cleaned_up == ["kv-v1", "kv-v2"]
 
 
 async def test_tuning_changes_what_is_given(server):
     tune = "sys/mounts/kv-v1/tune"
     await server.call("update", tune, {"default_lease_ttl": "1h", "max_lease_ttl": 7200, "description": "new"})
     await server.call("update", tune, {"listing_visibility": "unauth"})
-    shown = (await server.call("read", tune)).data
-    assert (shown["default_lease_ttl"], shown["max_lease_ttl"]) == (3600, 7200)
-    assert (shown["description"], shown["listing_visibility"]) == ("new", "unauth")
+    details = (await server.call("read", tune)).data
+    assert (details["default_lease_ttl"], details["max_lease_ttl"]) == (3600, 7200)
+    assert (details["description"], details["listing_visibility"]) == ("new", "unauth")
     assert server.tenant.ttls("kv-v1/") == (3600, 7200)
     await server.call("update", tune, {"default_lease_ttl": "system", "max_lease_ttl": -1})
     assert (await server.call("read", tune)).data["max_lease_ttl"] == 768 * 3600
@@ -256,14 +256,14 @@ async def test_empty_settings_stay_as_they_are(server):
     settings = {"default_lease_ttl": "1h", "max_lease_ttl": "2h", "token_type": "batch", "user_lockout_config": lockout}
     await server.call("update", "sys/auth/people", {"type": "userpass"})
     await server.call("update", "sys/auth/people/tune", settings)
-    for nothing in ("", None):
-        sent = {"options": None, "default_lease_ttl": nothing, "max_lease_ttl": nothing, "force_no_cache": False}
-        sent |= {"user_lockout_config": dict.fromkeys(lockout, nothing), "description": "new"}
-        await server.call("update", "sys/auth/people/tune", sent)
-        shown = (await server.call("read", "sys/auth/people/tune")).data
-        assert (shown["description"], shown["default_lease_ttl"], shown["max_lease_ttl"]) == ("new", 3600, 7200)
-        assert (shown["user_lockout_threshold"], shown["user_lockout_duration"]) == (7, 3600)
-        assert shown["token_type"] == "batch"
+    for empty in ("", None):
+        body = {"options": None, "default_lease_ttl": empty, "max_lease_ttl": empty, "force_no_cache": False}
+        body |= {"user_lockout_config": dict.fromkeys(lockout, empty), "description": "new"}
+        await server.call("update", "sys/auth/people/tune", body)
+        details = (await server.call("read", "sys/auth/people/tune")).data
+        assert (details["description"], details["default_lease_ttl"], details["max_lease_ttl"]) == ("new", 3600, 7200)
+        assert (details["user_lockout_threshold"], details["user_lockout_duration"]) == (7, 3600)
+        assert details["token_type"] == "batch"
 
 
 async def test_an_empty_token_type_is_the_default(server):
@@ -358,9 +358,9 @@ async def test_tunings_at_once_all_count():
     server = await Server(SlowStore()).start(("kv-v1",))
     changes = [{"description": "d"}, {"default_lease_ttl": "1h"}, {"max_lease_ttl": "2h"}, {"force_no_cache": True}]
     await asyncio.gather(*(server.call("update", "sys/mounts/kv-v1/tune", change) for change in changes))
-    shown = (await server.call("read", "sys/mounts/kv-v1/tune")).data
-    assert (shown["description"], shown["default_lease_ttl"], shown["max_lease_ttl"]) == ("d", 3600, 7200)
-    assert shown["force_no_cache"] is True
+    details = (await server.call("read", "sys/mounts/kv-v1/tune")).data
+    assert (details["description"], details["default_lease_ttl"], details["max_lease_ttl"]) == ("d", 3600, 7200)
+    assert details["force_no_cache"] is True
     await server.core.stop()
 
 
@@ -416,12 +416,12 @@ async def test_an_engine_that_fails_at_the_start_does_not_prevent_the_unseal(ser
 async def test_no_mount_is_left_out_because_the_store_was_away(server, monkeypatch):
     load = plugins.load
 
-    def unreachable(context):  # as when the engine reads its settings
+    def unreachable(context):  # As when the engine reads its configuration.
         raise StoreUnreachable("the database is away")
 
     await server.seal()
-    with monkeypatch.context() as away:
-        away.setattr(plugins, "load", lambda kind, name: unreachable if name == "kv" else load(kind, name))
+    with monkeypatch.context() as patch:
+        patch.setattr(plugins, "load", lambda kind, name: unreachable if name == "kv" else load(kind, name))
         with pytest.raises(StoreUnreachable):
             await server.unseal()
     await server.unseal()

@@ -12,7 +12,7 @@ from caveau.tests.server.harness import Server
 
 
 def loads(data: Any) -> Any:
-    """The data of a secret, which the engine copies into the answer as JSON text."""
+    """Convert the data of a secret, which the engine returns as raw JSON, to plain values."""
     return orjson.loads(orjson.dumps(data))
 
 
@@ -27,7 +27,7 @@ async def value(server, path: str, **version: int) -> str:
 
 @pytest.fixture
 async def owner(server) -> str:
-    """The token of somebody who manages a folder, but cannot read it."""
+    """A token that can manage the folder ``team/`` but cannot read its secrets."""
     await server.policy(
         "owner",
         """
@@ -63,8 +63,8 @@ async def test_a_folder_moves_to_another_mount(server):
     await server.call("update", "sys/mounts/other", {"type": "kv-v2"})
     for path in ("team/a", "team/deep/er/b", "team", "teams"):
         await write(server, path, path)
-    answer = await server.call("update", "sys/move", {"from": "kv-v2/team/", "to": "other/new"})
-    assert answer.data == {"secrets": 2}
+    response = await server.call("update", "sys/move", {"from": "kv-v2/team/", "to": "other/new"})
+    assert response.data == {"secrets": 2}
     assert (await server.call("scan", "other/metadata")).data["keys"] == ["new/a", "new/deep/er/b"]
     assert (await server.call("scan", "kv-v2/metadata")).data["keys"] == ["team", "teams"]
 
@@ -86,8 +86,8 @@ async def test_secrets_of_version_1_become_the_first_version(server):
     await server.call("update", "sys/move", {"from": "kv-v1/old", "to": "kv-v2/"})
     assert await value(server, "app") == "one"
     await server.call("update", "sys/move", {"from": "kv-v2/app", "to": "kv-v1/back"})
-    answer = await server.call("read", "kv-v1/back")
-    assert (loads(answer.data), answer.lease_duration) == ({"v": "one", "ttl": "1h"}, 3600)
+    response = await server.call("read", "kv-v1/back")
+    assert (loads(response.data), response.lease_duration) == ({"v": "one", "ttl": "1h"}, 3600)
     await write(server, "app", "one", "two")
     with pytest.raises(InvalidRequest, match="only one version"):
         await server.call("update", "sys/move", {"from": "kv-v2/app", "to": "kv-v1/app"})
@@ -133,17 +133,19 @@ async def test_who_cannot_read_a_secret_cannot_move_or_copy_it(server, owner):
 
 
 async def test_a_reader_copies_what_they_can_read(server):
-    """Deleted versions belong to those who may undelete them, and settings to those who may read metadata."""
+    """Deleted versions are copied only if the caller may undelete them, and settings only if the caller may read
+    metadata.
+    """
     await server.policy("reader", READER)
     reader = await server.token(["reader"])
     await write(server, "team/db", "withdrawn", "old", "present")
     await server.call("update", "kv-v2/metadata/team/db", {"custom_metadata": {"owner": "ops"}, "max_versions": 7})
     await server.call("update", "kv-v2/delete/team/db", {"versions": [1]})
-    answer = await server.call("update", "sys/copy", {"from": "kv-v2/team/db", "to": "kv-v2/own/"}, reader)
-    assert answer.warnings == ["kv-v2/own/db lacks what you cannot read or write: its settings, version 1"]
+    response = await server.call("update", "sys/copy", {"from": "kv-v2/team/db", "to": "kv-v2/own/"}, reader)
+    assert response.warnings == ["kv-v2/own/db lacks what you cannot read or write: its settings, version 1"]
     assert (await value(server, "own/db", version=2), await value(server, "own/db")) == ("old", "present")
     copy = (await server.call("read", "kv-v2/metadata/own/db")).data
-    assert copy["custom_metadata"] == {"owner": "ops"}  # which every read of the data shows
+    assert copy["custom_metadata"] == {"owner": "ops"}  # Every read of the data returns it anyway.
     assert copy["versions"]["1"]["destroyed"]
     assert copy["max_versions"] == 0
     assert (copy["last_updated_by"], copy["versions"]["2"]["created_by"]) == (None, None)
@@ -197,7 +199,7 @@ async def test_conditions_of_rules_apply_to_what_is_copied(server):
 
 
 async def test_a_folder_moves_as_far_as_its_list_shows_it(server):
-    """A policy can hide names from a list, and limit how many it has."""
+    """A policy can hide names from a list and limit its page size."""
     await server.policy(
         "clerk",
         """
@@ -212,10 +214,10 @@ async def test_a_folder_moves_as_far_as_its_list_shows_it(server):
     )
     for number in range(5):
         await write(server, f"team/{number}", "one")
-    answer = await server.call(
+    response = await server.call(
         "update", "sys/move", {"from": "kv-v2/team/", "to": "kv-v2/own"}, await server.token(["clerk"])
     )
-    assert answer.data == {"secrets": 5}
+    assert response.data == {"secrets": 5}
 
 
 async def test_a_folder_of_version_1_moves_as_far_as_its_list_shows_it(server):
@@ -232,10 +234,10 @@ async def test_a_folder_of_version_1_moves_as_far_as_its_list_shows_it(server):
     for name in ("first", "last"):
         await server.call("update", f"kv-v1/team/{name}", {"v": name})
     async with asyncio.timeout(60):
-        answer = await server.call(
+        response = await server.call(
             "update", "sys/copy", {"from": "kv-v1/team/", "to": "kv-v1/own"}, await server.token(["clerk"])
         )
-    assert answer.data == {"secrets": 1}
+    assert response.data == {"secrets": 1}
 
 
 async def test_what_needs_approval_is_not_done_on_the_way(server):
@@ -251,11 +253,11 @@ async def test_what_needs_approval_is_not_done_on_the_way(server):
         """,
     )
     await write(server, "board/merger", "one")
-    with pytest.raises(PermissionDenied) as refusal:
+    with pytest.raises(PermissionDenied) as denial:
         await server.call(
             "update", "sys/move", {"from": "kv-v2/board/", "to": "kv-v2/own/"}, await server.token(["clerk"])
         )
-    assert "merger" not in " ".join(refusal.value.messages)
+    assert "merger" not in " ".join(denial.value.messages)
     assert await value(server, "board/merger") == "one"
 
 
@@ -272,7 +274,7 @@ async def test_every_secret_counts_towards_rate_limits(server):
 
 async def test_secrets_of_others_stay_where_they_are(server, owner):
     await write(server, "app", "one")
-    for source in ("kv-v2/app", "kv-v2/none", "kv-v2/"):  # whether there is one or not
+    for source in ("kv-v2/app", "kv-v2/none", "kv-v2/"):  # Whether or not the secret exists.
         with pytest.raises(PermissionDenied, match=r"needs the capability (read|list) for kv-v2/(meta)?data/"):
             await server.call("update", "sys/move", {"from": source, "to": "kv-v2/team/x"}, owner)
     await server.policy("never", 'path "sys/move" { capabilities = ["deny"] }')
@@ -286,13 +288,13 @@ async def test_secrets_of_others_stay_where_they_are(server, owner):
 
 async def test_who_has_no_rights_in_a_mount_does_not_learn_whether_it_is_there(server):
     await server.call("update", "sys/mounts/payroll", {"type": "transit"})
-    nobody = await server.token(["default"])
-    refusals = set()
+    unprivileged = await server.token(["default"])
+    messages = set()
     for mount in ("payroll", "nothing", "kv-v2"):
-        with pytest.raises(PermissionDenied) as refusal:
-            await server.call("update", "sys/copy", {"from": f"{mount}/x", "to": f"{mount}/y"}, nobody)
-        refusals.add(str(refusal.value).replace(mount, "MOUNT"))
-    assert len(refusals) == 1
+        with pytest.raises(PermissionDenied) as denial:
+            await server.call("update", "sys/copy", {"from": f"{mount}/x", "to": f"{mount}/y"}, unprivileged)
+        messages.add(str(denial.value).replace(mount, "MOUNT"))
+    assert len(messages) == 1
 
 
 async def test_the_audit_log_names_what_was_copied(server, tmp_path):
@@ -303,18 +305,18 @@ async def test_the_audit_log_names_what_was_copied(server, tmp_path):
     with pytest.raises(InvalidRequest):
         await server.call("update", "sys/copy", {"from": "kv-v2/team/db", "to": "kv-v2/own/"})
     entries = [orjson.loads(line) for line in (await asyncio.to_thread(log.read_bytes)).splitlines()]
-    answered = [
-        (each["request"]["operation"], each["request"]["path"], each.get("error", ""))
-        for each in entries
-        if each["type"] == "response" and each["request"]["path"].startswith("kv-v2/")
+    responses = [
+        (entry["request"]["operation"], entry["request"]["path"], entry.get("error", ""))
+        for entry in entries
+        if entry["type"] == "response" and entry["request"]["path"].startswith("kv-v2/")
     ]
     copied = [("read", "kv-v2/data/team/db", ""), ("read", "kv-v2/metadata/team/db", "")]
-    assert answered[:3] == [*copied, ("create", "kv-v2/data/own/db", "")]
-    assert answered[5][:2] == ("update", "kv-v2/data/own/db")
-    assert "already a secret" not in answered[5][2]
-    assert answered[5][2]
+    assert responses[:3] == [*copied, ("create", "kv-v2/data/own/db", "")]
+    assert responses[5][:2] == ("update", "kv-v2/data/own/db")
+    assert "already a secret" not in responses[5][2]
+    assert responses[5][2]
     readers = await server.call("read", "sys/internal/audit/readers", {"path": "kv-v2/team/db"})
-    assert [each["identity"] for each in readers.data["readers"]] == ["root"]
+    assert [entry["identity"] for entry in readers.data["readers"]] == ["root"]
 
 
 async def test_large_secrets_take_memory_as_if_they_were_sent():

@@ -1,4 +1,4 @@
-"""Container runtimes for plugins: there are none, and what would have no effect is refused."""
+"""Container runtimes for plugins are not supported, so registering one is rejected."""
 
 from __future__ import annotations
 

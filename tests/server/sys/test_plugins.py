@@ -1,4 +1,4 @@
-"""The plugin catalogue, and engines set up anew."""
+"""The plugin catalog, and plugin reloads."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ async def test_the_catalogue(server):
     assert "kv" in catalogue["secret"]
     assert "cubbyhole" not in catalogue["secret"]
     assert (await server.call("list", "sys/plugins/catalog/secret")).data["keys"] == catalogue["secret"]
-    (kv,) = (each for each in catalogue["detailed"] if each["name"] == "kv")
+    (kv,) = (plugin for plugin in catalogue["detailed"] if plugin["name"] == "kv")
     assert (kv["type"], kv["builtin"]) == ("secret", True)
-    shown = (await server.call("read", "sys/plugins/catalog/secret/kv")).data
-    assert (shown["name"], shown["builtin"], shown["version"]) == ("kv", True, kv["version"])
+    details = (await server.call("read", "sys/plugins/catalog/secret/kv")).data
+    assert (details["name"], details["builtin"], details["version"]) == ("kv", True, kv["version"])
     with pytest.raises(NotFound):
         await server.call("read", "sys/plugins/catalog/secret/none")
 
 
 async def test_plugins_are_known_by_type(server):
     for op in ("read", "delete"):
-        answer = await server.call(op, "sys/plugins/catalog/kv")
-        assert answer.warnings[0].endswith('catalog for "kv"')
+        response = await server.call(op, "sys/plugins/catalog/kv")
+        assert response.warnings[0].endswith('catalog for "kv"')
         with pytest.raises(UnsupportedOperation):
             await server.call(op, "sys/plugins/catalog/secret")
     with pytest.raises(UnsupportedOperation):
@@ -41,15 +41,15 @@ async def test_installed_packages_are_uninstalled_not_deregistered(server, monke
         await server.call("delete", "sys/plugins/catalog/secret/third")
 
 
-@pytest.mark.parametrize("path", ["backend", "unknown"])  # the second is that of Vault's command line
+@pytest.mark.parametrize("path", ["backend", "unknown"])  # The Vault CLI uses "unknown".
 async def test_reload_puts_fresh_engines_in_place_and_keeps_the_data(server, path):
     await server.call("update", "kv-v1/a", {"x": "1"})
     before = {path: server.tenant.router.get(path).engine for path in ("kv-v1/", "kv-v2/")}
     await server.call("update", f"sys/plugins/reload/{path}", {"mounts": ["kv-v1"]})
     assert server.tenant.router.get("kv-v1/").engine is not before["kv-v1/"]
     assert server.tenant.router.get("kv-v2/").engine is before["kv-v2/"]
-    answer = await server.call("update", "sys/plugins/reload/backend", {"plugin": "kv"})
-    assert answer.data["reload_id"]
+    response = await server.call("update", "sys/plugins/reload/backend", {"plugin": "kv"})
+    assert response.data["reload_id"]
     assert server.tenant.router.get("kv-v2/").engine is not before["kv-v2/"]
     assert orjson.loads(orjson.dumps((await server.call("read", "kv-v1/a")).data)) == {"x": "1"}
 
@@ -62,12 +62,12 @@ async def test_reload_that_is_refused(server, body):
 
 async def test_plugins_of_one_type_are_reloaded(server):
     old = server.tenant.router.get("kv-v1/").engine
-    answer = await server.call("update", "sys/plugins/reload/auth/kv", {})
-    assert answer.warnings == ["no plugins were reloaded"]
+    response = await server.call("update", "sys/plugins/reload/auth/kv", {})
+    assert response.warnings == ["no plugins were reloaded"]
     assert server.tenant.router.get("kv-v1/").engine is old
     for kind in ("secret", "unknown"):
-        answer = await server.call("update", f"sys/plugins/reload/{kind}/kv", {})
-        assert answer.data["reload_id"]
-        assert not answer.warnings
+        response = await server.call("update", f"sys/plugins/reload/{kind}/kv", {})
+        assert response.data["reload_id"]
+        assert not response.warnings
         assert server.tenant.router.get("kv-v1/").engine is not old
         old = server.tenant.router.get("kv-v1/").engine

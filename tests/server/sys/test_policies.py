@@ -71,8 +71,8 @@ async def test_a_policy_can_be_a_file_with_nothing_but_a_line_end(server):
 async def test_text_may_be_base64_and_rules_is_an_old_name(server):
     await server.call("update", "sys/policies/acl/p", {"policy": base64.b64encode(READ.encode()).decode()})
     assert (await server.call("read", "sys/policies/acl/p")).data["policy"] == READ
-    answer = await server.call("update", "sys/policy/q", {"rules": READ})
-    assert answer.warnings == ["'rules' is deprecated, please use 'policy' instead"]
+    response = await server.call("update", "sys/policy/q", {"rules": READ})
+    assert response.warnings == ["'rules' is deprecated, please use 'policy' instead"]
     assert not (await server.call("update", "sys/policy/q", {"rules": READ, "policy": READ})).warnings
 
 
@@ -159,8 +159,8 @@ async def test_a_write_may_name_the_version_that_it_replaces(server):
         await server.call("update", "sys/policy/p", {"policy": READ})
     await _put(server, "p", cas=2)
     await _put(server, "p")
-    shown = await _shown(server, "p")
-    assert (shown["version"], shown["cas_required"]) == (4, False)
+    stored = await _shown(server, "p")
+    assert (stored["version"], stored["cas_required"]) == (4, False)
 
 
 async def test_a_patch_keeps_what_it_does_not_name(server):
@@ -171,15 +171,15 @@ async def test_a_patch_keeps_what_it_does_not_name(server):
     await _put(server, "p", ttl="1h", cas=0, cas_required=True, allow_slashes_in_identity_templates=True)
     server.clock.advance(60)
     assert (await _patch(server, "p", policy=f"{READ} # new", cas=1)).status == 200
-    shown = await _shown(server, "p")
-    assert shown == {
+    stored = await _shown(server, "p")
+    assert stored == {
         "name": "p", "policy": f"{READ} # new", "version": 2, "cas_required": True,
         "modified": "2025-06-15T15:07:40Z", "expiration": "2025-06-15T16:06:40Z",
         "allow_slashes_in_identity_templates": True, "allow_wildcards_in_identity_templates": False,
     }  # fmt: skip
     await _patch(server, "p", cas=2, cas_required=False, ttl="2h", allow_slashes_in_identity_templates=False)
     later = await _shown(server, "p")
-    assert later == shown | {
+    assert later == stored | {
         "version": 3, "cas_required": False, "expiration": "2025-06-15T17:07:40Z",
         "allow_slashes_in_identity_templates": False,
     }  # fmt: skip
@@ -209,7 +209,7 @@ async def test_a_policy_ends_when_it_says_and_is_deleted(server, life):
 
 
 async def test_a_policy_may_be_deleted_in_its_last_millisecond(server):
-    """The expiry index has no shorter times."""
+    """The expiry index has a resolution of one millisecond."""
     server.clock.advance(0.0005)
     await _put(server, "p", ttl="1h")
     server.clock.advance(3599.9997)
@@ -218,10 +218,10 @@ async def test_a_policy_may_be_deleted_in_its_last_millisecond(server):
 
 
 async def test_writing_a_policy_again_replaces_its_expiry(server):
-    for anew in ({}, {"ttl": "2h"}):
+    for expiry in ({}, {"ttl": "2h"}):
         await _put(server, "p", ttl="1h")
-        await _put(server, "p", **anew)
-        assert len([key for key in await server.keys_stored() if ".policy." in key]) == len(anew)
+        await _put(server, "p", **expiry)
+        assert len([key for key in await server.keys_stored() if ".policy." in key]) == len(expiry)
         server.clock.advance(3600)
         await server.reap()
         assert (await _shown(server, "p"))["policy"] == READ
@@ -263,7 +263,7 @@ async def test_the_detailed_list_shows_what_reading_shows(server):
 
 
 async def test_templates_put_slashes_but_no_wildcards_into_paths(server, tmp_path, caplog):
-    """Whoever has such a value can still do everything else, and the operator learns why they cannot do this."""
+    """A user with such a value keeps their other permissions, and the operator is told why this rule does not apply."""
     rules = 'path "kv-v1/{{identity.entity.metadata.home}}/*" { capabilities = ["read"] }'
     person = {"name": "e", "metadata": {"home": "a/b"}, "policies": ["p"]}
     entity = (await server.call("update", "identity/entity", person)).data["id"]
@@ -282,12 +282,12 @@ async def test_templates_put_slashes_but_no_wildcards_into_paths(server, tmp_pat
     await server.call("update", f"identity/entity/id/{entity}", {"metadata": {"home": "+"}})
     log = tmp_path / "audit"
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
-    with pytest.raises(PermissionDenied) as refused:
+    with pytest.raises(PermissionDenied) as denial:
         await server.call("read", "kv-v1/a/b/c", token=token)
     why = 'the rule "kv-v1/{{identity.entity.metadata.home}}/*" of policy "p" does not apply'
     entry = orjson.loads((await asyncio.to_thread(log.read_bytes)).splitlines()[-1])
     assert why in entry["auth"]["policy_results"]["reason"]
-    assert why not in str(refused.value)
+    assert why not in str(denial.value)
     assert why in caplog.text
     assert (await server.call("read", "auth/token/lookup-self", token=token)).data["entity_id"] == entity
     [warning] = (await server.call("read", "sys/internal/acl/who-can", {"path": "kv-v1/a/b/c"})).warnings
@@ -296,7 +296,7 @@ async def test_templates_put_slashes_but_no_wildcards_into_paths(server, tmp_pat
 
 @pytest.mark.slow
 async def test_others_hardly_wait_for_a_policy_of_10000_rules(server):
-    """Parsing and compiling it took 0.8 seconds."""
+    """Parsing and compiling this policy once took 0.8 seconds."""
     rules = "".join(f'path "kv-v1/{n}/*" {{ capabilities = ["read", "create"] }}\n' for n in range(10_000))
     async with watched_steps() as steps:
         await server.policy("large", rules)
@@ -307,8 +307,8 @@ async def test_others_hardly_wait_for_a_policy_of_10000_rules(server):
         await server.seal()
         await server.unseal()
         assert (await server.call("read", "kv-v1/9999/a", token=token)).data
-        shown = await server.call("read", "sys/internal/ui/resultant-acl", token=token)
-    assert len(shown.data["glob_paths"]) > 9999
+        resultant = await server.call("read", "sys/internal/ui/resultant-acl", token=token)
+    assert len(resultant.data["glob_paths"]) > 9999
     steps.check()
 
 
@@ -321,5 +321,5 @@ async def test_the_older_list_hides_the_same_names(server):
     path "sys/policy/default" { capabilities = ["read"] }
     """
     await server.policy("p", rules)
-    found = (await server.call("list", "sys/policy", token=await server.token(["p"]))).data
-    assert found == {"keys": ["default"], "policies": ["default"]}
+    listed = (await server.call("list", "sys/policy", token=await server.token(["p"]))).data
+    assert listed == {"keys": ["default"], "policies": ["default"]}

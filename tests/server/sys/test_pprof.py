@@ -1,4 +1,4 @@
-"""Profiles tell where, and never what."""
+"""``sys/pprof``: profiles contain code locations and never data."""
 
 from __future__ import annotations
 
@@ -27,32 +27,32 @@ async def test_tasks_and_threads(server):
 
     task = asyncio.create_task(waiting_for_something())
     await asyncio.sleep(0)
-    found = await text(server, "goroutine")
+    profile = await text(server, "goroutine")
     task.cancel()
-    assert "waiting_for_something" in found
-    assert "thread\n#\t" in found
+    assert "waiting_for_something" in profile
+    assert "thread\n#\t" in profile
 
 
 async def test_objects_by_type(server):
-    found = await text(server, "heap")
-    assert " builtins.dict\n" in found
-    assert server.root not in found
+    profile = await text(server, "heap")
+    assert " builtins.dict\n" in profile
+    assert server.root not in profile
 
 
 async def test_where_time_goes(server):
-    found = await text(server, "profile", seconds="0.1")
-    assert all(line.rpartition(" ")[2].isdigit() for line in found.splitlines())
-    assert ";" in found
+    profile = await text(server, "profile", seconds="0.1")
+    assert all(line.rpartition(" ")[2].isdigit() for line in profile.splitlines())
+    assert ";" in profile
 
 
 async def test_only_one_profile_can_run_at_a_time(server, monkeypatch):
-    ends = threading.Event()
-    monkeypatch.setattr(profiles, "processor", lambda _: str(ends.wait(60)))
+    finish = threading.Event()
+    monkeypatch.setattr(profiles, "processor", lambda _: str(finish.wait(60)))
     first = asyncio.create_task(text(server, "profile"))
     await asyncio.sleep(0)
     with pytest.raises(RateLimited):
         await text(server, "profile")
-    ends.set()
+    finish.set()
     assert await first == await text(server, "profile") == "True"
 
 

@@ -1,4 +1,4 @@
-"""``sys/quotas``: what may be set, and how it is shown."""
+"""``sys/quotas``: validation of settings, and the format of reads."""
 
 from __future__ import annotations
 
@@ -20,10 +20,11 @@ async def test_a_rate_limit_from_creation_to_deletion(server):
         "name": "q", "type": "rate-limit", "path": "kv-v1/", "role": "", "inheritable": False,
         "rate": 10, "interval": 60, "block_interval": 120, "group_by": "ip", "secondary_rate": 0,
     }  # fmt: skip
-    assert type((await server.call("read", f"{RATE}/q")).data["rate"]) is int  # clients of some languages insist on it
+    # Clients in some languages require an integer.
+    assert type((await server.call("read", f"{RATE}/q")).data["rate"]) is int
     await server.call("update", f"{RATE}/q", {"rate": 99.5})
-    shown = (await server.call("read", f"{RATE}/q")).data
-    assert (shown["path"], shown["rate"], shown["interval"], shown["inheritable"]) == ("", 99.5, 1, True)
+    quota = (await server.call("read", f"{RATE}/q")).data
+    assert (quota["path"], quota["rate"], quota["interval"], quota["inheritable"]) == ("", 99.5, 1, True)
     assert (await server.call("list", RATE)).data == {"keys": ["q"]}
     await server.call("delete", f"{RATE}/q")
     with pytest.raises(NotFound):
@@ -115,13 +116,13 @@ async def test_a_limit_that_is_changed_while_its_mount_moves(server, monkeypatch
     await server.call("update", f"{RATE}/q", {"rate": 5, "path": "kv-v1"})
     monkeypatch.setattr(Quotas, "follow", slowly)
     await server.call("update", "sys/remount", {"from": "kv-v1", "to": "moved"})
-    shown = (await server.call("read", f"{RATE}/q")).data
-    assert (shown["path"], shown["rate"]) == ("moved/", 7)
+    quota = (await server.call("read", f"{RATE}/q")).data
+    assert (quota["path"], quota["rate"]) == ("moved/", 7)
 
 
 @pytest.mark.parametrize(("owner", "name"), [(quotas_module, "stored"), (Quotas, "end_with")])
 async def test_a_quota_created_while_its_namespace_is_deleted_does_not_remain(server, monkeypatch, owner, name):
-    """Whichever of the two requests begins first."""
+    """This holds whichever of the two requests starts first."""
     limit = "update", f"{RATE}/q", {"rate": 7, "path": "a/"}
     delete = "delete", "sys/namespaces/a"
     first, second = (limit, delete) if name == "stored" else (delete, limit)
@@ -129,9 +130,9 @@ async def test_a_quota_created_while_its_namespace_is_deleted_does_not_remain(se
 
     async def slowly(*arguments):
         monkeypatch.setattr(owner, name, original)
-        found = await original(*arguments)
+        result = await original(*arguments)
         await server.call(*second)
-        return found
+        return result
 
     await server.call("update", "sys/namespaces/a")
     monkeypatch.setattr(owner, name, slowly)

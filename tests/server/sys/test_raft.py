@@ -1,4 +1,4 @@
-"""What ``sys/`` says of a cluster: of one node here, and where the store is none."""
+"""The Raft endpoints of ``sys/``, on a single-node cluster and on a server without Raft storage."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ async def test_a_single_node_is_a_cluster(raft):
     leader = (await raft.call("read", "sys/leader", token="")).data
     assert leader["is_self"]
     assert (leader["leader_address"], leader["leader_cluster_address"]) == ("http://127.0.0.1:1", f"https://{address}")
-    (tenant,) = (await raft.call("read", "sys/ha-status")).data["nodes"]
-    assert (tenant["active_node"], tenant["last_echo"]) == (True, None)
+    (node,) = (await raft.call("read", "sys/ha-status")).data["nodes"]
+    assert (node["active_node"], node["last_echo"]) == (True, None)
     state = (await raft.call("read", "sys/storage/raft/autopilot/state")).data
     assert (state["healthy"], state["failure_tolerance"], state["voters"]) == (True, 0, ["n1"])
     await raft.call("update", "sys/step-down")

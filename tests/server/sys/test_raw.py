@@ -1,4 +1,4 @@
-"""``sys/raw``: when it is served, what it shows and what it keeps to itself."""
+"""``sys/raw``: when it is available, what it returns, and which keys it protects."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from caveau.tests.server.harness import Server
 
 @pytest.fixture
 async def server():
-    made = await Server(raw_storage_endpoint=True).start(("kv-v1",))
-    yield made
-    await made.core.stop()
+    instance = await Server(raw_storage_endpoint=True).start(("kv-v1",))
+    yield instance
+    await instance.core.stop()
 
 
 async def test_only_where_it_is_enabled():
-    closed = await Server().start()
+    disabled = await Server().start()
     for op in ("list", "read", "update", "delete"):
         with pytest.raises(UnsupportedPath):
-            await closed.call(op, "sys/raw/core/cluster")
-    await closed.core.stop()
+            await disabled.call(op, "sys/raw/core/cluster")
+    await disabled.core.stop()
 
 
 async def test_only_with_sudo(server):

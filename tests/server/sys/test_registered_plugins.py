@@ -1,4 +1,4 @@
-"""Programs made for Vault in the catalog: registered, listed, pinned and removed. None of them is started here."""
+"""Registering, listing, pinning and removing external plugins in the catalog. These tests start no plugin."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ async def server(directory):
     return await Server(plugin_directory=str(directory)).start()
 
 
-async def register(server, path=PATH, **more):
-    return await server.call("update", path, {"command": "program", "sha256": SHA, **more})
+async def register(server, path=PATH, **params):
+    return await server.call("update", path, {"command": "program", "sha256": SHA, **params})
 
 
 async def detailed(server, name="kerberos"):
-    found = (await server.call("read", "sys/plugins/catalog")).data["detailed"]
-    return [each for each in found if each["name"] == name]
+    plugins = (await server.call("read", "sys/plugins/catalog")).data["detailed"]
+    return [plugin for plugin in plugins if plugin["name"] == name]
 
 
 async def test_a_program_is_listed_with_its_versions(server):
     await register(server, args=["-a"], env=["TOKEN=secret"])
     await register(server, version="1.10")
     await register(server, version="v1.2.0")
-    assert [each["version"] for each in await detailed(server)] == ["", "v1.2.0", "v1.10.0"]
+    assert [plugin["version"] for plugin in await detailed(server)] == ["", "v1.2.0", "v1.10.0"]
     assert "kerberos" in (await server.call("list", "sys/plugins/catalog/auth")).data["keys"]
-    shown = (await server.call("read", PATH)).data
-    assert shown == {
+    details = (await server.call("read", PATH)).data
+    assert details == {
         "args": ["-a"], "builtin": False, "command": "program", "name": "kerberos", "oci": False, "sha256": SHA,
         "version": "",
     }  # fmt: skip
@@ -72,7 +72,7 @@ async def test_what_cannot_be_registered(server, given, message):
 
 async def test_a_program_can_have_the_name_of_an_engine(server):
     await register(server, "sys/plugins/catalog/secret/kv", version="v1.0.0")
-    assert [each["builtin"] for each in await detailed(server, "kv")] == [True, False]
+    assert [plugin["builtin"] for plugin in await detailed(server, "kv")] == [True, False]
     assert (await server.call("read", "sys/plugins/catalog/secret/kv")).data["builtin"]
     assert not (await server.call("read", "sys/plugins/catalog/secret/kv", {"version": "v1.0.0"})).data["builtin"]
 
@@ -88,7 +88,7 @@ async def test_a_version_is_removed(server):
     for version in ("", "v1.0.0"):
         await register(server, version=version)
     await server.call("delete", PATH)
-    assert [each["version"] for each in await detailed(server)] == ["v1.0.0"]
+    assert [plugin["version"] for plugin in await detailed(server)] == ["v1.0.0"]
     await server.call("delete", PATH, {"version": "1.0.0"})
     await server.call("delete", PATH, {"version": "1.0.0"})
     assert await detailed(server) == []
@@ -102,9 +102,9 @@ async def test_a_pinned_version(server):
     with pytest.raises(NotFound, match="no pinned version"):
         await server.call("read", PIN)
     await server.call("update", PIN, {"version": "1.0.0"})
-    shown = {"name": "kerberos", "type": "auth", "version": "v1.0.0"}
-    assert (await server.call("read", PIN)).data == shown
-    assert (await server.call("read", "sys/plugins/pins")).data == {"pinned_versions": [shown]}
+    details = {"name": "kerberos", "type": "auth", "version": "v1.0.0"}
+    assert (await server.call("read", PIN)).data == details
+    assert (await server.call("read", "sys/plugins/pins")).data == {"pinned_versions": [details]}
     with pytest.raises(InvalidRequest, match="pinned"):
         await server.call("delete", PATH, {"version": "v1.0.0"})
     for _ in range(2):
@@ -121,5 +121,5 @@ async def test_only_the_root_namespace_registers_programs(server):
             with pytest.raises((UnsupportedPath, InvalidRequest)):
                 await server.call(op, path, {"command": "program", "sha256": SHA, "version": "v1"}, namespace="team/")
     await register(server)
-    found = (await server.call("read", "sys/plugins/catalog", namespace="team/")).data
-    assert "kerberos" in found["auth"]
+    catalog = (await server.call("read", "sys/plugins/catalog", namespace="team/")).data
+    assert "kerberos" in catalog["auth"]

@@ -1,4 +1,4 @@
-"""New recovery shares through the API, on a server whose seal opens by itself."""
+"""Rekeying the recovery key through the API, on a server with auto-unseal."""
 
 from __future__ import annotations
 
@@ -15,12 +15,14 @@ from caveau.tests.server.seal.conftest import SelfOpeningSeal
 
 
 class AutoServer:
-    """``root``, ``shares`` (three, of which two authorise) and ``call``."""
+    """A server with auto-unseal. ``root`` is its root token, and ``shares`` are its three recovery shares (threshold
+    2).
+    """
 
     async def start(self) -> AutoServer:
         self.core = Core(ServerConfig(), InmemStore(), SealGroup({"static": SelfOpeningSeal()}), clock=FakeClock())
-        made = await initialize(self.core.seal, recovery_shares=3, recovery_threshold=2)
-        self.root, self.shares = made["root_token"], made["recovery_keys"]
+        init_result = await initialize(self.core.seal, recovery_shares=3, recovery_threshold=2)
+        self.root, self.shares = init_result["root_token"], init_result["recovery_keys"]
         await self.core.start()
         return self
 
@@ -41,14 +43,14 @@ TWO_OF_TWO = {"secret_shares": 2, "secret_threshold": 2}
 @pytest.mark.parametrize(("base", "by_token"), [("rekey-recovery-key", False), ("rotate/recovery", True)])
 async def test_recovery_shares_are_replaced(auto, base, by_token):
     token = auto.root if by_token else ""
-    begun = await auto.call("update", f"{base}/init", TWO_OF_TWO, token)
-    assert (begun["required"], begun["t"], begun["n"]) == (2, 2, 2)
-    share = {"nonce": begun["nonce"], "key": auto.shares[0]}
+    attempt = await auto.call("update", f"{base}/init", TWO_OF_TWO, token)
+    assert (attempt["required"], attempt["t"], attempt["n"]) == (2, 2, 2)
+    share = {"nonce": attempt["nonce"], "key": auto.shares[0]}
     assert (await auto.call("update", f"{base}/update", share, token))["progress"] == 1
     new = await auto.call("update", f"{base}/update", share | {"key": auto.shares[1]}, token)
     assert (new["complete"], len(new["keys"])) == (True, 2)
-    begun = await auto.call("update", f"{base}/init", TWO_OF_TWO, token)
-    old = {"nonce": begun["nonce"]}
+    attempt = await auto.call("update", f"{base}/init", TWO_OF_TWO, token)
+    old = {"nonce": attempt["nonce"]}
     await auto.call("update", f"{base}/update", old | {"key": auto.shares[0]}, token)
     with pytest.raises(InvalidRequest, match="recovery key"):
         await auto.call("update", f"{base}/update", old | {"key": auto.shares[1]}, token)
@@ -59,9 +61,9 @@ async def test_recovery_shares_are_replaced(auto, base, by_token):
 @pytest.mark.parametrize(("base", "by_token"), [("rekey-recovery-key", False), ("rotate/recovery", True)])
 async def test_new_recovery_shares_count_once_they_are_verified(auto, base, by_token):
     token = auto.root if by_token else ""
-    begun = await auto.call("update", f"{base}/init", TWO_OF_TWO | {"require_verification": True}, token)
+    attempt = await auto.call("update", f"{base}/init", TWO_OF_TWO | {"require_verification": True}, token)
     for share in auto.shares[:2]:
-        new = await auto.call("update", f"{base}/update", {"nonce": begun["nonce"], "key": share}, token)
+        new = await auto.call("update", f"{base}/update", {"nonce": attempt["nonce"], "key": share}, token)
     nonce = new["verification_nonce"]
     assert (await auto.call("read", f"{base}/verify", token=token))["nonce"] == nonce
     await auto.call("update", f"{base}/verify", {"nonce": nonce, "key": new["keys"][0]}, token)

@@ -1,4 +1,4 @@
-"""Writing a policy warns of rules that can apply to no request."""
+"""Writing a policy returns a warning for each rule that cannot match any request."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import pytest
 
 
 async def warnings(server, path: str) -> list[str]:
-    answer = await server.call(
+    response = await server.call(
         "update", "sys/policies/acl/some", {"policy": f'path "{path}" {{ capabilities = ["read"] }}'}
     )
-    return list(answer.warnings)
+    return list(response.warnings)
 
 
 @pytest.mark.parametrize("path", ["kv-v2/app", "kv-v2/app/*", "kv-v2/team/+/x", "kv-v2/dat/app"])

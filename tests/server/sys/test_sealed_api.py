@@ -1,4 +1,4 @@
-"""What holders of key shares can do without a token, and how ``enable_unauthenticated_access`` closes it."""
+"""What key share holders can do without a token, and how ``enable_unauthenticated_access`` restricts it."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from caveau.server.sys.sealed_api import RoutesWhileSealed
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
 
-BY_SHARES = [(each.by_shares, each.op, f"sys/{each.template}") for each in RoutesWhileSealed.routes if each.by_shares]
+BY_SHARES = [
+    (holder.by_shares, holder.op, f"sys/{holder.template}") for holder in RoutesWhileSealed.routes if holder.by_shares
+]
 NEW_SHARE = {"secret_shares": 1, "secret_threshold": 1}
 OPERATOR = 'path "sys/*" { capabilities = ["create", "read", "update", "delete"] }'
 
 
-async def started(*opened: str) -> Server:
-    return await Server(enable_unauthenticated_access=opened).start()
+async def started(*unauthenticated: str) -> Server:
+    return await Server(enable_unauthenticated_access=unauthenticated).start()
 
 
 @pytest.fixture
@@ -35,22 +37,22 @@ async def test_only_what_is_configured_needs_no_token(setting, opened):
     assert {operation for operation, _, _ in BY_SHARES} == {"rekey", "generate-root"}
     for operation, op, path in BY_SHARES:
         for token in ("", "hvs.unknown"):
-            refused = None
+            denial = None
             try:
                 await server.call(op, path, token=token)
-            except CaveauError as error:  # there are no parameters
-                refused = error if isinstance(error, PermissionDenied) else None
-            assert (refused is None) == (operation in opened)
-            if refused is not None:
-                assert str(refused) == "permission denied"
-                assert f'contain "{operation}"' in refused.hint
+            except CaveauError as error:  # The request has no parameters, so other errors are expected.
+                denial = error if isinstance(error, PermissionDenied) else None
+            assert (denial is None) == (operation in opened)
+            if denial is not None:
+                assert str(denial) == "permission denied"
+                assert f'contain "{operation}"' in denial.hint
     await server.core.stop()
 
 
 @pytest.mark.parametrize("path", ["sys/seal", "sys/generate-root/attempt"])
 async def test_a_request_that_arrives_during_the_unseal_needs_a_token(closed, path):
     await closed.seal()
-    await closed.call("update", "sys/seal", token="")  # there is nothing to do
+    await closed.call("update", "sys/seal", token="")  # Already sealed, so this does nothing.
     outcomes = await closed.unseal_during(lambda: closed.call("update", path, token=""))
     assert all(isinstance(outcome, Unavailable | PermissionDenied) for outcome in outcomes)
     assert not (await closed.call("read", "sys/generate-root/attempt")).data["started"]
@@ -69,11 +71,11 @@ async def test_the_policies_of_a_token_decide(closed):
 async def test_everybody_learns_who_may_do_it(closed):
     await closed.policy("operator", OPERATOR)
     await closed.token(["operator"], no_default_policy=True)
-    asked = {"path": "sys/generate-root/attempt", "operation": "update"}
-    answer = await closed.call("read", "sys/internal/acl/who-can", asked)
-    assert sorted(each["policies"] for each in answer.data["holders"]) == [["operator"], ["root"]]
+    params = {"path": "sys/generate-root/attempt", "operation": "update"}
+    response = await closed.call("read", "sys/internal/acl/who-can", params)
+    assert sorted(holder["policies"] for holder in response.data["holders"]) == [["operator"], ["root"]]
     other = await closed.token(["default"])
-    assert not (await closed.call("update", "sys/internal/acl/explain", asked | {"token": other})).data["allowed"]
+    assert not (await closed.call("update", "sys/internal/acl/explain", params | {"token": other})).data["allowed"]
 
 
 async def test_requests_that_need_a_token_are_in_the_audit_log(closed, tmp_path):
@@ -94,10 +96,10 @@ async def test_without_a_token_the_nonce_cancels_a_rekey_operation():
 
         nonce = await begin()
         for body in (None, {}, {"nonce": ""}, {"nonce": "x"}):
-            answer = await http.ask("DELETE", "/v1/sys/rekey/init", body, token="")
-            assert (answer.status, "nonce" in answer.errors[0]) == (400, True)
+            response = await http.ask("DELETE", "/v1/sys/rekey/init", body, token="")
+            assert (response.status, "nonce" in response.errors[0]) == (400, True)
         assert (await http.ask("DELETE", "/v1/sys/rekey/init", {"nonce": nonce}, token="")).status == 204
-        nonce = await begin()  # nothing was in progress any more
+        nonce = await begin()  # The previous operation was cancelled.
         assert (await http.ask("DELETE", f"/v1/sys/rekey/init?nonce={nonce}", token="")).status == 204
 
         await begin()
@@ -105,9 +107,9 @@ async def test_without_a_token_the_nonce_cancels_a_rekey_operation():
         await begin()
         server.clock.advance(599)
         assert (await http.ask("DELETE", "/v1/sys/rekey/init", token="")).status == 400
-        server.clock.advance(1)  # it was forgotten
+        server.clock.advance(1)  # The operation now counts as abandoned.
         assert (await http.ask("DELETE", "/v1/sys/rekey/init", token="")).status == 204
-        assert (await http.ask("DELETE", "/v1/sys/rekey/init", token="")).status == 204  # there is none
+        assert (await http.ask("DELETE", "/v1/sys/rekey/init", token="")).status == 204  # No operation is in progress.
     await server.core.stop()
 
 

@@ -1,4 +1,4 @@
-"""Secrets are found by name and metadata, as far as the caller may see them."""
+"""``sys/search`` finds secrets by name and metadata, limited to what the caller may see."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def test_nobody_sees_more_than_policies_show(server, secrets):
     await server.policy("knows", 'path "kv-v2/data/*" { capabilities = ["read"] }')
     await server.policy("notes", 'path "kv-v2/metadata/shop/mail" { capabilities = ["read"] }')
     assert await search(server, await server.token(["nothing"])) == []
-    assert await search(server, await server.token(["knows"])) == []  # names that are hard to guess stay unknown
+    assert await search(server, await server.token(["knows"])) == []  # Names that the caller cannot list stay hidden.
     lists = await server.token(["lists"])
     assert await search(server, lists) == ["kv-v2/shop/mail"]
     assert await search(server, lists, query="ann") == []
@@ -54,9 +54,9 @@ async def test_notes_are_found_by_those_who_may_change_nothing_else(server, secr
 
 
 async def test_too_many_results_are_cut_with_a_warning(server, secrets):
-    answer = await server.call("read", "sys/search", {"limit": 1})
-    assert len(answer.data["keys"]) == 1
-    assert "more than 1" in answer.warnings[0]
+    response = await server.call("read", "sys/search", {"limit": 1})
+    assert len(response.data["keys"]) == 1
+    assert "more than 1" in response.warnings[0]
     with pytest.raises(InvalidRequest):
         await server.call("read", "sys/search", {"limit": 100_000})
 
@@ -73,7 +73,7 @@ async def test_secrets_that_expire_soon_come_first(server, secrets):
 
 @pytest.fixture
 async def logins(server):
-    """Two secrets in a folder, with user names and addresses."""
+    """Secrets that contain user names and URLs."""
     shop = {
         "username": "Ann@example.net",
         "password": "hunter2",
@@ -90,31 +90,31 @@ async def test_user_names_and_hosts_are_found_on_request(server, logins):
     assert await search(server, query="ann") == []
     assert await search(server, query="ann", data=True) == ["kv-v1/old", "kv-v2/home/bank", "kv-v2/home/groceries"]
     assert await search(server, query="HOME ann@ shop.example:8443", data=True) == ["kv-v2/home/groceries"]
-    answer = await server.call("read", "sys/search", {"query": "home bank.", "data": True})
-    assert answer.data["key_info"] == {"kv-v2/home/bank": {"data": {"Login": "ann", "url 2": "bank.example"}}}
+    response = await server.call("read", "sys/search", {"query": "home bank.", "data": True})
+    assert response.data["key_info"] == {"kv-v2/home/bank": {"data": {"Login": "ann", "url 2": "bank.example"}}}
     for other in ("hunter", "key", "/in"):
         assert await search(server, query=other, data=True) == []
 
 
 async def test_a_search_finds_the_present_user_name(server, logins):
-    async def found(name):
+    async def matches(name):
         return await search(server, query=name, data=True)
 
     path = "kv-v2/data/home/bank"
-    assert await found("ann") != await found("bob") == []
+    assert await matches("ann") != await matches("bob") == []
     await server.call("update", path, {"data": {"username": "bob"}})
     await server.call("update", "kv-v1/old", {"username": "bob"})
-    assert await found("ann") == ["kv-v2/home/groceries"]
-    assert await found("bob") == ["kv-v1/old", "kv-v2/home/bank"]
+    assert await matches("ann") == ["kv-v2/home/groceries"]
+    assert await matches("bob") == ["kv-v1/old", "kv-v2/home/bank"]
     await server.call("update", "sys/move", {"from": "kv-v2/home", "to": "kv-v2/house"})
-    assert await found("bob") == ["kv-v1/old", "kv-v2/house/bank"]
+    assert await matches("bob") == ["kv-v1/old", "kv-v2/house/bank"]
     await server.call("update", "kv-v2/metadata/house/bank", {"delete_version_after": "1h"})
     await server.call("update", "kv-v2/data/house/bank", {"data": {"username": "bob"}})
-    assert await found("bob") == ["kv-v1/old", "kv-v2/house/bank"]
+    assert await matches("bob") == ["kv-v1/old", "kv-v2/house/bank"]
     server.clock.advance(3601)
-    assert await found("bob") == ["kv-v1/old"]
+    assert await matches("bob") == ["kv-v1/old"]
     await server.call("update", "sys/mounts/kv-v1/tune", {"options": {"version": "2"}})
-    assert await found("bob") == ["kv-v1/old"]
+    assert await matches("bob") == ["kv-v1/old"]
 
 
 async def test_user_names_are_found_by_those_who_may_read_them(server, logins):
@@ -123,9 +123,9 @@ async def test_user_names_are_found_by_those_who_may_read_them(server, logins):
     await server.policy("reads", f'{everything}\npath "kv-v2/data/home/*" {{ capabilities = ["read"] }}')
     rule = 'path "kv-v2/data/home/bank" { capabilities = ["read"]\n min_wrapping_ttl = "1m" }'
     await server.policy("wraps", f'{everything}\npath "kv-v2/data/home/*" {{ capabilities = ["read"] }}\n{rule}')
-    for policy, found in (("lists", []), ("reads", ["bank", "groceries"]), ("wraps", ["groceries"])):
+    for policy, expected in (("lists", []), ("reads", ["bank", "groceries"]), ("wraps", ["groceries"])):
         token = await server.token([policy])
-        assert await search(server, token, query="ann", data=True) == [f"kv-v2/home/{each}" for each in found]
+        assert await search(server, token, query="ann", data=True) == [f"kv-v2/home/{name}" for name in expected]
 
 
 async def test_the_audit_log_has_what_a_search_shows_of_the_data(server, logins, tmp_path):
@@ -133,9 +133,9 @@ async def test_the_audit_log_has_what_a_search_shows_of_the_data(server, logins,
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log), "log_raw": True}})
     await search(server, query="bank.", data=True)
     entries = [orjson.loads(line) for line in (await asyncio.to_thread(log.read_bytes)).splitlines()]
-    (shown,) = [
-        each["response"]["data"]
-        for each in entries
-        if each["type"] == "response" and "/data/" in each["request"]["path"]
+    (logged,) = [
+        entry["response"]["data"]
+        for entry in entries
+        if entry["type"] == "response" and "/data/" in entry["request"]["path"]
     ]
-    assert shown == {"data": {"Login": "ann", "url 2": "bank.example"}}
+    assert logged == {"data": {"Login": "ann", "url 2": "bank.example"}}

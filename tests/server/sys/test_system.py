@@ -1,4 +1,4 @@
-"""Which routes of ``sys/`` there are outside the root namespace."""
+"""Which ``sys/`` routes are available outside the root namespace."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ async def team(server):
     """The token of an administrator of the namespace ``team/``."""
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/policies/acl/admin", {"policy": EVERYTHING}, namespace="team/")
-    made = await server.call("update", "auth/token/create", {"policies": ["admin"]}, namespace="team/")
-    return made.auth["client_token"]
+    created = await server.call("update", "auth/token/create", {"policies": ["admin"]}, namespace="team/")
+    return created.auth["client_token"]
 
 
 def requests() -> list[tuple[str, str]]:
-    """An operation and a path for each route. Those that lock the namespace come last."""
+    """Return an operation and a path for each route. Routes that lock the namespace come last."""
     paths = {(r.op, re.sub(r"\{\w+\}", "x", path).rstrip("/")) for r in System.routes for path in r.openapi_paths()}
     return sorted(paths, key=lambda request: ("api-lock" in request[1], request))
 
@@ -42,28 +42,28 @@ def resource(path: str) -> str:
 
 
 async def test_a_namespace_has_only_the_routes_that_are_named_for_it(server, team):
-    refused, answered = set(), set()
+    unavailable, available = set(), set()
     for op, path in requests():
         for token in (server.root, team, ""):
-            for header, below in (("team/", f"sys/{path}"), ("", f"team/sys/{path}")):
+            for header, request_path in (("team/", f"sys/{path}"), ("", f"team/sys/{path}")):
                 try:
-                    await server.call(op, below, token=token, namespace=header)
+                    await server.call(op, request_path, token=token, namespace=header)
                 except CaveauError as error:
                     if "unavailable in namespaces" in str(error):
-                        refused.add((op, path))
+                        unavailable.add((op, path))
                         continue
-                answered.add((op, path))
-    assert {resource(path) for _, path in answered} == IN_NAMESPACES
-    assert not refused & answered
-    assert len(refused | answered) == len(requests())
+                available.add((op, path))
+    assert {resource(path) for _, path in available} == IN_NAMESPACES
+    assert not unavailable & available
+    assert len(unavailable | available) == len(requests())
 
 
 async def test_who_administers_a_namespace_takes_no_part_in_generating_a_root_token(server, team):
-    made = await server.call("update", "sys/generate-root-token/attempt")
+    created = await server.call("update", "sys/generate-root-token/attempt")
     for op, path in (("read", "attempt"), ("delete", "attempt"), ("update", "attempt"), ("update", "update")):
         with pytest.raises(InvalidRequest, match="unavailable in namespaces"):
             await server.call(op, f"sys/generate-root-token/{path}", token=team, namespace="team/")
-    assert (await server.call("read", "sys/generate-root-token/attempt")).data["nonce"] == made.data["nonce"]
+    assert (await server.call("read", "sys/generate-root-token/attempt")).data["nonce"] == created.data["nonce"]
 
 
 async def test_a_namespace_describes_only_the_routes_that_it_has(server, team):

@@ -24,8 +24,8 @@ async def test_hashes(server, algorithm, size):
 
 async def test_published_vector(server):
     """FIPS 180-4: SHA-256 of "abc"."""
-    answer = await server.call("update", "sys/tools/hash", {"input": base64.b64encode(b"abc").decode()})
-    assert answer.data["sum"] == "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+    response = await server.call("update", "sys/tools/hash", {"input": base64.b64encode(b"abc").decode()})
+    assert response.data["sum"] == "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
 
 
 @pytest.mark.parametrize(
@@ -49,15 +49,15 @@ async def test_hashes_that_are_refused(server, body):
     ],
 )
 async def test_random_bytes(server, path, body, size):
-    found = [(await server.call("update", f"sys/tools/random{path}", body)).data["random_bytes"] for _ in range(2)]
-    assert [len(base64.b64decode(each)) for each in found] == [size, size]
-    assert size < 8 or found[0] != found[1]
+    samples = [(await server.call("update", f"sys/tools/random{path}", body)).data["random_bytes"] for _ in range(2)]
+    assert [len(base64.b64decode(sample)) for sample in samples] == [size, size]
+    assert size < 8 or samples[0] != samples[1]
 
 
 async def test_a_seal_without_entropy_leaves_it_to_the_platform_and_says_so(server):
-    answer = await server.call("update", "sys/tools/random/seal/8", {"format": "hex"})
-    assert len(bytes.fromhex(answer.data["random_bytes"])) == 8
-    assert answer.warnings
+    response = await server.call("update", "sys/tools/random/seal/8", {"format": "hex"})
+    assert len(bytes.fromhex(response.data["random_bytes"])) == 8
+    assert response.warnings
 
 
 @pytest.mark.parametrize(

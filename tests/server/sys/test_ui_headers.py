@@ -1,4 +1,4 @@
-"""``sys/config/ui/headers``: what can be set, and that answers under /ui/ have it."""
+"""``sys/config/ui/headers``: configuring the headers of responses under /ui/."""
 
 from __future__ import annotations
 

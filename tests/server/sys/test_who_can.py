@@ -1,4 +1,4 @@
-"""Who may access a secret, by whatever way they get their policies."""
+"""``sys/internal/acl/who-can`` reports who can access a secret, however they get their policies."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ async def people(server):
 
 
 async def who(server, path: str, operation: str = "read") -> set[tuple[str, str]]:
-    answer = await server.call("read", "sys/internal/acl/who-can", {"path": path, "operation": operation})
-    return {(each["kind"], each["name"]) for each in answer.data["holders"] if each["policies"] != ["root"]}
+    response = await server.call("read", "sys/internal/acl/who-can", {"path": path, "operation": operation})
+    return {(holder["kind"], holder["name"]) for holder in response.data["holders"] if holder["policies"] != ["root"]}
 
 
 async def test_roles_users_teams_entities_and_tokens(server, people):
@@ -43,16 +43,16 @@ async def test_roles_users_teams_entities_and_tokens(server, people):
 
 async def test_who_has_a_policy(server, people):
     token = (await server.call("update", "auth/token/create", {"policies": ["reads"]})).auth["accessor"]
-    answer = await server.call("read", "sys/internal/acl/who-can", {"policy": "Reads"})
-    assert [(each["kind"], each["name"]) for each in answer.data["holders"]] == [
+    response = await server.call("read", "sys/internal/acl/who-can", {"policy": "Reads"})
+    assert [(holder["kind"], holder["name"]) for holder in response.data["holders"]] == [
         ("entity", "eve"), ("group", "ops"), ("auth/approle/role", "web"), ("auth/github/map/teams", "dev"),
         ("auth/userpass/users", "ann"), ("token", token),
     ]  # fmt: skip
     await server.policy("helpdesk", 'path "sys/internal/acl/who-can" { capabilities = ["read", "sudo"] }')
     helpdesk = await server.token(["helpdesk"])
-    answer = await server.call("read", "sys/internal/acl/who-can", {"policy": "reads"}, helpdesk)
-    assert answer.data["holders"] == []
-    assert answer.warnings == ["6 more have this policy, but you may not list them."]
+    response = await server.call("read", "sys/internal/acl/who-can", {"policy": "reads"}, helpdesk)
+    assert response.data["holders"] == []
+    assert response.warnings == ["6 more have this policy, but you may not list them."]
 
 
 async def test_templates_take_their_values_from_who_has_logged_in(server, people):
@@ -64,8 +64,8 @@ async def test_templates_take_their_values_from_who_has_logged_in(server, people
         await server.call("update", f"auth/userpass/users/{name}", user)
         await server.call("update", f"auth/userpass/login/{name}", {"password": "x"}, token="")
     assert await who(server, "kv-v2/data/shop/web/a") == {("auth/userpass/users", "kim")}
-    answer = await server.call("read", "sys/internal/acl/who-can", {"path": "kv-v2/data/shop/web/a"})
-    [warning] = answer.warnings
+    response = await server.call("read", "sys/internal/acl/who-can", {"path": "kv-v2/data/shop/web/a"})
+    [warning] = response.warnings
     assert warning.startswith('Not auth/userpass/users lou: the rule "kv-v2/data/')
 
 
@@ -91,9 +91,9 @@ async def test_nobody_is_named_whom_the_caller_may_not_list(server, people):
         """,
     )
     helpdesk = await server.token(["helpdesk"])
-    answer = await server.call("read", "sys/internal/acl/who-can", {"path": "kv-v2/data/app"}, helpdesk)
-    assert [each["name"] for each in answer.data["holders"]] == ["ann"]
-    assert answer.warnings == ["4 more can do this, but you may not list them."]  # web, dev, eve and the root token
+    response = await server.call("read", "sys/internal/acl/who-can", {"path": "kv-v2/data/app"}, helpdesk)
+    assert [holder["name"] for holder in response.data["holders"]] == ["ann"]
+    assert response.warnings == ["4 more can do this, but you may not list them."]  # web, dev, eve and the root token
 
 
 async def test_names_that_a_filter_hides_in_lists_are_hidden_here_too(server, people):
@@ -110,11 +110,11 @@ async def test_names_that_a_filter_hides_in_lists_are_hidden_here_too(server, pe
     )
     helpdesk = await server.token(["helpdesk"])
     assert (await server.call("list", "auth/userpass/users", token=helpdesk)).data["keys"] == ["bob"]
-    found = [
-        each["name"]
+    names = [
+        holder["name"]
         for path, operation in (("kv-v2/data/app", "read"), ("kv-v2/data/x", "update"))
-        for each in (
+        for holder in (
             await server.call("read", "sys/internal/acl/who-can", {"path": path, "operation": operation}, helpdesk)
         ).data["holders"]
     ]
-    assert found == ["bob"]
+    assert names == ["bob"]

@@ -1,4 +1,4 @@
-"""Response wrapping: one pick-up, by whoever holds the token, within its time."""
+"""Response wrapping: anyone who holds the wrapping token can unwrap it once, until it expires."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ SECRET = {"user": "u", "password": "p"}
 
 
 async def wrapped(server: Server, ttl: float = 60, **data: Any):
-    answer = await server.call("update", "sys/wrapping/wrap", data or SECRET, wrap_ttl=ttl)
-    return answer.wrap_info
+    response = await server.call("update", "sys/wrapping/wrap", data or SECRET, wrap_ttl=ttl)
+    return response.wrap_info
 
 
 async def unwrap(server: Server, token: str) -> dict[str, Any]:
-    """As a receiver who has nothing but the wrapping token."""
+    """Unwrap as a recipient who has only the wrapping token."""
     return (await server.call("update", "sys/wrapping/unwrap", token=token)).data
 
 
@@ -27,9 +27,9 @@ async def test_an_answer_is_picked_up_once(server):
     info = await wrapped(server)
     assert info.token.startswith("hvs.")
     assert (info.ttl, info.creation_path) == (60, "sys/wrapping/wrap")
-    answer = await unwrap(server, info.token)
-    assert answer["data"] == SECRET
-    assert answer["request_id"] != info.token
+    response = await unwrap(server, info.token)
+    assert response["data"] == SECRET
+    assert response["request_id"] != info.token
     with pytest.raises(CaveauError):
         await unwrap(server, info.token)
     with pytest.raises(InvalidRequest):
@@ -39,8 +39,8 @@ async def test_an_answer_is_picked_up_once(server):
 async def test_another_token_can_pick_up(server):
     info = await wrapped(server)
     holder = await server.token(["default"])
-    answer = await server.call("update", "sys/wrapping/unwrap", {"token": info.token}, holder)
-    assert answer.data["data"] == SECRET
+    response = await server.call("update", "sys/wrapping/unwrap", {"token": info.token}, holder)
+    assert response.data["data"] == SECRET
     with pytest.raises(InvalidRequest, match="wrapping token is not valid or does not exist"):
         await server.call("update", "sys/wrapping/unwrap", {"token": info.token}, holder)
 
@@ -49,7 +49,7 @@ async def test_only_one_of_many_simultaneous_unwraps_succeeds():
     server = await Server(SlowStore()).start()
     info = await wrapped(server)
     done = await asyncio.gather(*(unwrap(server, info.token) for _ in range(8)), return_exceptions=True)
-    assert sum(isinstance(each, dict) for each in done) == 1
+    assert sum(isinstance(result, dict) for result in done) == 1
     await server.core.stop()
 
 
@@ -65,11 +65,11 @@ async def test_any_answer_can_be_wrapped_and_says_how_it_came_to_be(server):
     await server.call("update", "kv-v2/data/a", {"data": SECRET})
     info = (await server.call("read", "kv-v2/data/a", wrap_ttl=60.0)).wrap_info
     assert info.creation_path == "kv-v2/data/a"
-    answer = await unwrap(server, info.token)
-    assert answer["data"]["data"] == SECRET
-    made = (await server.call("update", "auth/token/create", {"policies": ["default"]}, wrap_ttl=60.0)).wrap_info
-    token = (await unwrap(server, made.token))["auth"]
-    assert made.wrapped_accessor == token["accessor"]
+    response = await unwrap(server, info.token)
+    assert response["data"]["data"] == SECRET
+    wrap_info = (await server.call("update", "auth/token/create", {"policies": ["default"]}, wrap_ttl=60.0)).wrap_info
+    token = (await unwrap(server, wrap_info.token))["auth"]
+    assert wrap_info.wrapped_accessor == token["accessor"]
     assert await server.alive(token["client_token"])
 
 
@@ -82,10 +82,10 @@ async def test_looking_does_not_use_it_up(server):
     info = await wrapped(server, 90)
     for token in ("", server.root):
         for _ in range(2):
-            shown = (await server.call("update", "sys/wrapping/lookup", {"token": info.token}, token)).data
-            assert shown["creation_path"] == "sys/wrapping/wrap"
-            assert shown["creation_ttl"] == 90
-            assert shown["creation_time"].endswith("Z")
+            details = (await server.call("update", "sys/wrapping/lookup", {"token": info.token}, token)).data
+            assert details["creation_path"] == "sys/wrapping/wrap"
+            assert details["creation_ttl"] == 90
+            assert details["creation_time"].endswith("Z")
     assert (await unwrap(server, info.token))["data"] == SECRET
     with pytest.raises(InvalidRequest):
         await server.call("update", "sys/wrapping/lookup", {"token": info.token})
@@ -172,6 +172,6 @@ async def test_policies_bound_the_lifetime(server):
 async def test_exact_numbers_and_any_text_survive(server):
     odd = {"n": 12345678901234567890123, "f": 0.1, "t": "\u0000é\U0001f600", "deep": {"a": [None, True]}}
     info = await wrapped(server, **odd)
-    answer = await unwrap(server, info.token)
-    assert answer["data"] == odd
-    assert orjson.dumps(answer["warnings"]) == b"null"
+    response = await unwrap(server, info.token)
+    assert response["data"] == odd
+    assert orjson.dumps(response["warnings"]) == b"null"

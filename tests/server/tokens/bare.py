@@ -31,13 +31,13 @@ class BareTokens:
         return TokenEntry("", ("default",), "auth/token/create", self.clock.time())._replace(**fields)
 
     async def create(self, *text, **fields):
-        """Return the entry and the text of a new token."""
+        """Create a token and return its entry and its token string."""
         if fields.get("type") == "batch" and self.barrier.sealed:
             await self.barrier.initialize(bytes(32), 0.0)
         return await self.store.run(lambda txn: self.tokens.create(txn, self.entry(**fields), *text))
 
     async def write(self, function, *arguments, **keywords):
-        """Call ``function`` with a transaction, and commit that."""
+        """Call ``function`` with a transaction, commit the transaction, and return the result."""
 
         async def handler(txn):
             result = function(txn, *arguments, **keywords)
@@ -49,6 +49,6 @@ class BareTokens:
         return await self.tokens.lookup(self.store, text)
 
     def stored(self, prefix=""):
-        """Return the values of the keys that start with ``prefix``, by the rest of the key."""
+        """Return the stored values under ``prefix``, keyed by the rest of the key."""
         values = self.physical._values
         return {key.removeprefix(prefix): value for key, value in values.items() if key.startswith(prefix)}

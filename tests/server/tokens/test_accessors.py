@@ -27,10 +27,10 @@ def test_other_servers_have_other_accessors(accessors):
 
 
 def test_neighbours_have_nothing_in_common(accessors):
-    made = [accessors.of(f"{number:032x}") for number in range(2000)]
-    assert len(set(made)) == 2000
-    for place in range(32):
-        assert max(Counter(text[place] for text in made).values()) < 200
+    generated = [accessors.of(f"{number:032x}") for number in range(2000)]
+    assert len(set(generated)) == 2000
+    for position in range(32):
+        assert max(Counter(text[position] for text in generated).values()) < 200
 
 
 @pytest.mark.parametrize(

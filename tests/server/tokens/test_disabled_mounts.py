@@ -1,4 +1,4 @@
-"""Tokens from a disabled auth mount: refused at once, however many there are, and deleted later."""
+"""Tokens of a disabled auth mount are denied immediately, however many there are, and deleted later."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ async def enable(server) -> None:
 
 
 async def log_in(server) -> str:
-    answer = await server.call("update", "auth/people/login/ann", {"password": "x"}, token="")
-    text: str = answer.auth["client_token"]
+    response = await server.call("update", "auth/people/login/ann", {"password": "x"}, token="")
+    text: str = response.auth["client_token"]
     return text
 
 
 @pytest.fixture
 async def tokens(server) -> list[str]:
     """The tokens of some logins, and a child of the first one."""
-    server.tenant.namespaces.reaper.task.cancel()  # tests say themselves when
+    server.tenant.namespaces.reaper.task.cancel()  # Tests trigger expiration explicitly.
     await server.policy("admin", 'path "*" { capabilities = ["create", "read", "update", "sudo"] }')
     await enable(server)
-    found = [await log_in(server) for _ in range(USERS)]
-    return [*found, await server.token(["admin"], by=found[0])]
+    issued = [await log_in(server) for _ in range(USERS)]
+    return [*issued, await server.token(["admin"], by=issued[0])]
 
 
 async def test_they_are_refused_at_once_and_deleted_later(server, tokens):
@@ -54,7 +54,7 @@ async def test_they_are_refused_at_once_and_deleted_later(server, tokens):
 
 
 async def test_a_new_mount_at_the_same_path_issues_tokens_that_stay(server, tokens):
-    """Even if the clock stands still, or is set back."""
+    """This holds even if the clock stands still or is set back."""
     new = []
     for _ in range(3):
         await server.call("delete", "sys/auth/people")

@@ -1,4 +1,4 @@
-"""Tokens that another version has created."""
+"""Token entries, and their compatibility with earlier and later versions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from caveau.server.tokens.tokens import TokenEntry, key_of_lease
 
 
 async def made(server, later, type_="service"):
-    """The text of a token with ``later`` fields, as a later version would store it."""
+    """Create a token with ``later`` fields, as a later version would store it, and return the token string."""
     now, uses = server.clock.time(), 5 if type_ == "service" else 0
     entry = TokenEntry(
         "", ("default",), "auth/token/create", now, creation_ttl=3600, type=type_, num_uses=uses, renewable=True
@@ -47,9 +47,9 @@ async def test_a_token_with_an_unknown_restriction_is_refused(server, type_):
 async def test_a_token_with_an_unknown_restriction_can_be_revoked(server):
     token = await made(server, {"only_on": "mondays"})
     (accessor,) = [
-        each
-        for each in (await server.call("list", "auth/token/accessors")).data["keys"]
-        if (await server.call("update", "auth/token/lookup-accessor", {"accessor": each})).data["num_uses"] == 5
+        candidate
+        for candidate in (await server.call("list", "auth/token/accessors")).data["keys"]
+        if (await server.call("update", "auth/token/lookup-accessor", {"accessor": candidate})).data["num_uses"] == 5
     ]
     await server.call("update", "auth/token/revoke-accessor", {"accessor": accessor})
     with pytest.raises(PermissionDenied):
@@ -57,9 +57,9 @@ async def test_a_token_with_an_unknown_restriction_can_be_revoked(server):
 
 
 def test_the_first_versions_can_read_every_list():
-    """They have 22 fields, ignore one more, and take a token with -1 uses for used up."""
+    """The first versions have 22 fields, ignore a 23rd, and treat a token with -1 uses as used up."""
     entry = TokenEntry("a", ("default",), "auth/token/create", 5.0, num_uses=3, key="k")
-    old, free, bound = (json.loads(entry._replace(later=each).dump()) for each in ({}, {"a?": 1}, {"a": 1}))
+    old, free, bound = (json.loads(entry._replace(later=fields).dump()) for fields in ({}, {"a?": 1}, {"a": 1}))
     assert (len(old), len(free), len(bound)) == (22, 23, 23)
     assert (old[7], free[7], bound[7]) == (3, 3, -1)
 

@@ -1,4 +1,4 @@
-"""Revocations that need several transactions, and tokens of disabled auth mounts, in a token store alone."""
+"""Multi-transaction revocations and tokens of disabled auth mounts, tested on a token store without a server."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from .bare import TEAM, BareTokens
 
 
 async def family(bare, children=3, **fields):
-    """Create a parent, its children and a grandchild for each. Returns the parent's key and the descendants' texts."""
+    """Create a parent, its children and one grandchild for each. Return the parent's key and the descendants'
+    tokens.
+    """
     parent, _ = await bare.create(**fields)
     texts = []
     for _ in range(children):
@@ -26,6 +28,7 @@ async def family(bare, children=3, **fields):
 
 @asynccontextmanager
 async def working(bare):
+    """Run the background revocation worker for the duration of the block."""
     task = asyncio.create_task(bare.tokens.trees.work(bare.store))
     try:
         yield task
@@ -168,9 +171,9 @@ async def test_a_disabled_mount_covers_its_service_tokens_and_their_descendants(
     standby, restarted = BareTokens(bare.physical), BareTokens(bare.physical)
     await standby.tokens.trees.follow(standby.store)
     await restarted.tokens.trees.open(restarted.store)
-    assert all([await bare.lookup(each) for each in valid])
+    assert all([await bare.lookup(token) for token in valid])
     for server in (bare, standby, restarted):
-        assert [bool(await server.lookup(each)) for each in [*invalid, text]] == [False, False, True]
+        assert [bool(await server.lookup(token)) for token in [*invalid, text]] == [False, False, True]
     await bare.write(disabled.remove, namespace, "auth/a.b/", until)
     assert (bare.stored(DISABLED), bare.tokens.is_revoking) == ({}, False)
 

@@ -51,13 +51,13 @@ async def test_the_stored_form_of_a_token(bare, namespace):
 
 @each_namespace
 async def test_an_adopted_token_keeps_its_accessor_and_its_lease_id(bare, namespace):
-    own, _ = await bare.create(namespace=namespace.token_id)
+    native, _ = await bare.create(namespace=namespace.token_id)
     before, accessor = bare.stored(), VAULT_ACCESSOR + suffix(namespace)
     key = bare.tokens.hash("s.old" + suffix(namespace))
     entry = bare.entry(key=key, accessor=accessor, lease="auth/old/h1", namespace=namespace.token_id)
     await bare.write(bare.tokens.adopt, entry)
     assert await bare.tokens.by_accessor(bare.store, accessor) == entry
-    assert set(await bare.tokens.accessors(bare.store, namespace)) == {accessor, own.accessor}
+    assert set(await bare.tokens.accessors(bare.store, namespace)) == {accessor, native.accessor}
     assert bare.stored(namespace.prefix)[f"sys/token/accessor/{accessor}"] == key.encode()
     assert key_of_lease("auth/old/h1", bare.stored(namespace.prefix)["sys/lease/id/auth/old/h1"]) == key
     await bare.write(bare.tokens.remove, entry)
@@ -75,7 +75,7 @@ async def test_an_adopted_token_without_an_accessor_gets_one(bare):
 async def test_the_signed_text_of_a_vault_token_means_its_id(bare):
     entry, text = await bare.create()
     assert await bare.lookup(old_tokens.signed(text)) == entry
-    short = "hvs." + for_url(protobuf({3: {1: "a" * 19}}))  # not longer than an ID, so it is one
+    short = "hvs." + for_url(protobuf({3: {1: "a" * 19}}))  # Not longer than a token ID, so it is treated as one.
     assert len(short) == adopted.LONGEST_ID
     assert bare.tokens.hash(short) != bare.tokens.hash(adopted.id_in(short))
 
@@ -190,7 +190,7 @@ async def test_the_lease_of_a_login_counts_for_the_quota_of_its_role(bare):
 
 
 async def test_metrics_count_creations_and_revocations(bare):
-    began = perf_counter()
+    start = perf_counter()
     await bare.create()
     await bare.create()
     root, _ = await bare.create(policies=("root",), path=ROOT_PATH)
@@ -198,7 +198,7 @@ async def test_metrics_count_creations_and_revocations(bare):
     await bare.write(bare.tokens.trees.revoke, root.key)
     timings = {timing.key.name: timing for timing in bare.metrics.all_timings()}
     assert {name: timing.count for name, timing in timings.items()} == {"token.create": 3, "token.revoke-tree": 1}
-    assert all(0 < timing.total < perf_counter() - began for timing in timings.values())
+    assert all(0 < timing.total < perf_counter() - start for timing in timings.values())
     assert bare.metrics.counter("token.create_root").value == 1
 
 

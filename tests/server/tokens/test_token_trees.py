@@ -1,4 +1,4 @@
-"""Tokens with more descendants than end in one transaction."""
+"""Revocation of tokens with more descendants than one transaction can delete."""
 
 from __future__ import annotations
 
@@ -19,26 +19,28 @@ async def child(server: Server, by: str, **params) -> str:
 
 
 async def grow(server: Server, text: str, number: int, *, chain: bool = False) -> list[str]:
-    """So many children of a token, or a chain of tokens, without requests: their texts."""
+    """Create ``number`` children of a token, or a chain of that length, directly in the store, and return the
+    tokens.
+    """
     tokens, texts = server.tenant.tokens, []
 
-    async def make(txn):
+    async def create_all(txn):
         parent = tokens.hash(text)
         for _ in range(number):
             entry = TokenEntry("", ("maker",), "auth/token/create", server.clock.time(), parent, creation_ttl=3600)
-            made, new = await tokens.create(txn, entry)
+            created, new = await tokens.create(txn, entry)
             texts.append(new)
-            parent = made.key if chain else parent
+            parent = created.key if chain else parent
 
-    await server.tenant.store.run(make)
+    await server.tenant.store.run(create_all)
     return texts
 
 
 @pytest.fixture
 async def big(server):
-    """A server whose token ``parent`` has 1,000 children, ``child`` among them, which has one of its own.
+    """A server whose token ``parent`` has 1,000 children. One of them, ``child``, has the child ``grandchild``.
 
-    ``before``: what was stored without them.
+    ``before`` is the set of storage keys from before these tokens were created.
     """
     await server.policy("maker", MAKER)
     server.before = set(await server.plain())
@@ -49,12 +51,12 @@ async def big(server):
 
 
 def hold(server: Server) -> None:
-    """From now on nothing goes on by itself."""
+    """Stop the background revocation worker."""
     server.tenant.namespaces._revoker.cancel()
 
 
 async def revoke(server: Server, token: str, path: str = "auth/token/revoke") -> asyncio.Task:
-    """Begin to revoke a token, and return when it is gone itself."""
+    """Start revoking a token, and return the request's task once the token's own entry is deleted."""
     task = asyncio.create_task(server.call("update", path, {"token": token}))
     for _ in range(10_000):
         if await server.tenant.tokens.by_key(server.tenant.store, server.tenant.tokens.hash(token)) is None:
@@ -64,7 +66,9 @@ async def revoke(server: Server, token: str, path: str = "auth/token/revoke") ->
 
 
 async def finish(server: Server) -> None:
-    """Wait until no revocation is left. After a restart, one for each token whose children are left."""
+    """Wait until all revocations have finished. After a restart, there is one for each token with remaining
+    children.
+    """
     trees = server.tenant.tokens.trees
     for key in list(trees._trees):
         await trees.ended(key)
@@ -155,7 +159,7 @@ async def test_a_token_that_cannot_end_does_not_prevent_others_from_ending(big, 
     tokens, other = big.tenant.tokens, await child(big, big.root)
     await grow(big, other, 500)
     monkeypatch.setattr(token_trees, "_AGAIN_SECONDS", 0.0)
-    broken, by_key = max(map(tokens.hash, big.children)), tokens.by_key  # the last to end, in the order of keys
+    broken, by_key = max(map(tokens.hash, big.children)), tokens.by_key  # The last to be revoked, in key order.
 
     async def fail(view, key):
         if key == broken:

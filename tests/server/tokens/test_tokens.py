@@ -1,4 +1,4 @@
-"""Tokens as the store keeps them: how they live, end, and what is left of them (nothing)."""
+"""The token lifecycle: creation, use, expiry and revocation, which must leave nothing in storage."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ def entry(server: Server, **fields) -> TokenEntry:
 
 
 async def grow(server: Server, parents: list[str]) -> list[str]:
-    """A chain or bush of tokens without requests: each is a child of the key given for it."""
+    """Create one child token for each parent key, directly in the store, and return the keys and tokens."""
     tokens, texts = server.tenant.tokens, []
 
-    async def make(txn):
+    async def create_all(txn):
         for parent in parents:
-            made, text = await tokens.create(txn, entry(server, parent=parent))
-            texts.append((made.key, text))
+            created, text = await tokens.create(txn, entry(server, parent=parent))
+            texts.append((created.key, text))
 
-    await server.tenant.store.run(make)
+    await server.tenant.store.run(create_all)
     return texts
 
 
@@ -85,20 +85,20 @@ async def test_an_orphan_outlives_its_creator(server):
 
 @pytest.mark.parametrize("uses", [1, 2, 5])
 async def test_exactly_so_many_uses_whatever_is_asked(server, uses):
-    """Answered, refused, and for paths that are not there: each counts as one use."""
-    asked = [("read", "auth/token/lookup-self"), ("read", "sys/mounts"), ("read", "no/such/path"),
+    """Successful requests, denied requests and requests for missing paths each count as one use."""
+    requests = [("read", "auth/token/lookup-self"), ("read", "sys/mounts"), ("read", "no/such/path"),
              ("read", "auth/token/no-such-path"), ("read", "cubbyhole/x"), ("read", "sys/policies/acl/x")]  # fmt: skip
-    for first in range(len(asked)):
+    for first in range(len(requests)):
         token = await server.token(["default"], num_uses=uses)
         statuses = []
         for i in range(uses + 2):
-            op, path = asked[(first + i) % len(asked)]
+            op, path = requests[(first + i) % len(requests)]
             try:
                 await server.call(op, path, token=token)
                 statuses.append("answered")
             except CaveauError as error:
                 statuses.append(str(error))
-        assert ["invalid token" in each for each in statuses] == [False] * uses + [True] * 2
+        assert ["invalid token" in status for status in statuses] == [False] * uses + [True] * 2
         assert not await server.alive(token)
 
 
@@ -155,9 +155,9 @@ async def test_children_are_bound_to_the_addresses_of_their_parent(server, polic
         await server.call("update", f"auth/token/roles/{name}", {"token_bound_cidrs": cidrs})
     await server.call("update", "auth/token/roles/orphans", {"orphan": True})
     parent = await server.token([policy], at="auth/token/create/here", ttl="1h")
-    wanted = {"ttl": "5m", **params}
-    answer = await server.call("update", f"auth/token/{at}", wanted, parent, remote_address="127.0.0.1")
-    assert (await server.lookup(answer.auth["client_token"])).get("bound_cidrs") == bound
+    body = {"ttl": "5m", **params}
+    response = await server.call("update", f"auth/token/{at}", body, parent, remote_address="127.0.0.1")
+    assert (await server.lookup(response.auth["client_token"])).get("bound_cidrs") == bound
 
 
 async def test_a_root_token_without_an_end_is_bound_to_addresses_too(server):
@@ -189,8 +189,8 @@ async def test_a_batch_token_works_without_being_stored(server):
     before = await server.keys_stored()
     token = await server.token(["default"], type="batch", ttl="1h")
     assert await server.keys_stored() == before
-    shown = (await server.call("read", "auth/token/lookup-self", token=token)).data
-    assert (shown["type"], shown["renewable"], shown["accessor"], shown["ttl"]) == ("batch", False, "", 3600)
+    details = (await server.call("read", "auth/token/lookup-self", token=token)).data
+    assert (details["type"], details["renewable"], details["accessor"], details["ttl"]) == ("batch", False, "", 3600)
     server.clock.advance(3600)
     with pytest.raises(PermissionDenied):
         await server.call("read", "auth/token/lookup-self", token=token)
@@ -246,8 +246,8 @@ async def test_accessors_name_tokens_without_telling_them(server):
     token = await server.token(["default"])
     accessor = (await server.lookup(token))["accessor"]
     assert accessor in (await server.call("list", "auth/token/accessors")).data["keys"]
-    shown = (await server.call("update", "auth/token/lookup-accessor", {"accessor": accessor})).data
-    assert (shown["accessor"], shown["id"]) == (accessor, "")
+    details = (await server.call("update", "auth/token/lookup-accessor", {"accessor": accessor})).data
+    assert (details["accessor"], details["id"]) == (accessor, "")
     renewed = await server.call("update", "auth/token/renew-accessor", {"accessor": accessor})
     assert renewed.auth["client_token"] == ""
     await server.call("update", "auth/token/revoke-accessor", {"accessor": accessor})
@@ -264,18 +264,18 @@ async def test_an_accessor_is_no_token(server):
 
 async def test_tidy_removes_what_points_to_nothing(server):
     token = await server.token(["default"])
-    found = await server.tenant.tokens.lookup(server.tenant.store, token)
-    assert found is not None
+    token_entry = await server.tenant.tokens.lookup(server.tenant.store, token)
+    assert token_entry is not None
     before = set(await server.plain())
 
     async def lose(txn):  # as a crash of an older version might have left it
-        txn.delete(f"namespaces/root/sys/token/id/{found.key}")
+        txn.delete(f"namespaces/root/sys/token/id/{token_entry.key}")
 
     await server.tenant.store.run(lose)
     assert (await server.call("update", "auth/token/tidy")).status == 202
     await asyncio.gather(*server.tenant.running())
-    left = {key for key in before - set(await server.plain()) if "/sys/expire/" not in key}
-    assert {key.split("/")[4] for key in left} == {"id", "parent"}
+    removed = {key for key in before - set(await server.plain()) if "/sys/expire/" not in key}
+    assert {key.split("/")[4] for key in removed} == {"id", "parent"}
     assert await server.alive(server.root)
 
 

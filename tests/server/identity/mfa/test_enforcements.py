@@ -1,4 +1,4 @@
-"""Login enforcements: what they name has to be there."""
+"""Login enforcements, and validation of the objects that they reference."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ NOBODY = "00000000-0000-0000-0000-000000000000"
 
 async def test_an_enforcement_is_kept_and_changed_list_by_list(server):
     await server.enforce("e1", auth_method_accessors=[server.accessor, server.accessor])
-    shown = (await server.call("read", PATH + "e1")).data
-    assert shown == {
-        "id": shown["id"], "name": "e1", "namespace_id": "root", "namespace_path": "",
+    enforcement = (await server.call("read", PATH + "e1")).data
+    assert enforcement == {
+        "id": enforcement["id"], "name": "e1", "namespace_id": "root", "namespace_path": "",
         "mfa_method_ids": (server.method,), "auth_method_accessors": (server.accessor,), "auth_method_types": (),
         "identity_group_ids": (), "identity_entity_ids": (),
     }  # fmt: skip
     await server.enforce("e1", auth_method_types="userpass", identity_entity_ids=server.ann)
-    changed = shown | {"auth_method_types": ("userpass",), "identity_entity_ids": (server.ann,)}
+    changed = enforcement | {"auth_method_types": ("userpass",), "identity_entity_ids": (server.ann,)}
     assert (await server.call("read", PATH + "e1")).data == changed
     assert (await server.call("list", PATH[:-1])).data == {"keys": ["e1"], "key_info": {"e1": changed}}
     await server.call("delete", PATH + "e1")

@@ -1,4 +1,4 @@
-"""Logins with a second factor: who needs one, in one request and in two, and what is never accepted."""
+"""Login MFA: which logins require it, single-phase and two-phase logins, and invalid passcodes."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ async def test_a_login_in_two_requests(server):
     response = await server.log_in()
     assert response.auth["client_token"] == response.auth["accessor"] == ""
     requirement = response.auth["mfa_requirement"]
-    told = {"type": "totp", "id": server.method, "uses_passcode": True, "name": "phone"}
-    assert requirement["mfa_constraints"] == {"all": {"any": [told]}}
+    constraint = {"type": "totp", "id": server.method, "uses_passcode": True, "name": "phone"}
+    assert requirement["mfa_constraints"] == {"all": {"any": [constraint]}}
     assert "mfa/validate" in response.warnings[0]
     done = await server.validate(requirement["mfa_request_id"], server.code(app))
     assert done.auth["entity_id"] == server.ann
@@ -54,14 +54,14 @@ async def test_a_wrong_password_is_refused_before_the_second_factor(server):
 async def test_an_enforcement_can_select_mounts_types_entities_and_groups(server, by):
     group = (await server.call("update", "identity/group", {"member_entity_ids": [server.ann]})).data["id"]
     parent = (await server.call("update", "identity/group", {"member_group_ids": [group]})).data["id"]
-    on = {
+    selectors = {
         "accessor": {"auth_method_accessors": server.accessor},
         "type": {"auth_method_types": "userpass"},
         "entity": {"identity_entity_ids": server.ann},
         "group": {"identity_group_ids": group},
         "parent group": {"identity_group_ids": parent},
     }
-    await server.enforce(**on[by])
+    await server.enforce(**selectors[by])
     assert await server.begin()
     await server.call("delete", "identity/mfa/login-enforcement/all")
     assert (await server.log_in()).auth["client_token"]
@@ -120,10 +120,14 @@ async def test_a_code_works_for_only_one_of_many_simultaneous_logins():
     await server.enforce()
     code = server.code(app)
     requests = [await server.begin() for _ in range(3)]
-    tries = [server.validate(request, code) for request in [*requests, requests[0]]] + [server.log_in(f"phone:{code}")]
-    answers = await asyncio.gather(*tries, return_exceptions=True)
-    assert sum(not isinstance(each, Exception) for each in answers) == 1
-    assert all(isinstance(each, PermissionDenied | InvalidRequest) for each in answers if isinstance(each, Exception))
+    attempts = [server.validate(request, code) for request in [*requests, requests[0]]] + [
+        server.log_in(f"phone:{code}")
+    ]
+    results = await asyncio.gather(*attempts, return_exceptions=True)
+    assert sum(not isinstance(result, Exception) for result in results) == 1
+    assert all(
+        isinstance(result, PermissionDenied | InvalidRequest) for result in results if isinstance(result, Exception)
+    )
     await server.seal()
 
 
@@ -314,30 +318,30 @@ async def test_enforcements_are_there_after_an_unseal(server):
 
 async def test_an_enforcement_is_about_the_namespaces_below_too(server):
     await server.call("update", "sys/namespaces/team")
-    inside = {"namespace": "team/"}
-    await server.userpass(**inside)
+    in_namespace = {"namespace": "team/"}
+    await server.userpass(**in_namespace)
     await server.enforce()
-    ann = await server.entity("ann", **inside)
-    app = await server.app(entity=ann, **inside)
-    request = await server.begin(**inside)
+    ann = await server.entity("ann", **in_namespace)
+    app = await server.app(entity=ann, **in_namespace)
+    request = await server.begin(**in_namespace)
     with pytest.raises(InvalidRequest, match="invalid request ID"):
         await server.validate(request, server.code(app))
-    token = (await server.validate(request, server.code(app), **inside)).auth["client_token"]
+    token = (await server.validate(request, server.code(app), **in_namespace)).auth["client_token"]
     assert token.startswith("hvs.")
-    assert (await server.call("list", "identity/mfa/method", **inside)).data["keys"] == [server.method]
+    assert (await server.call("list", "identity/mfa/method", **in_namespace)).data["keys"] == [server.method]
 
 
 async def test_an_enforcement_of_a_namespace_is_not_about_those_above_and_ends_with_it(server):
     await server.call("update", "sys/namespaces/team")
-    inside = {"namespace": "team/"}
-    await server.userpass(**inside)
+    in_namespace = {"namespace": "team/"}
+    await server.userpass(**in_namespace)
     body = {"mfa_method_ids": [server.method], "auth_method_types": "userpass"}
-    await server.call("update", "identity/mfa/login-enforcement/all", body, **inside)
+    await server.call("update", "identity/mfa/login-enforcement/all", body, **in_namespace)
     assert (await server.log_in()).auth["client_token"]
-    assert await server.begin(**inside)
+    assert await server.begin(**in_namespace)
     await server.seal()
     await server.unseal()
-    assert await server.begin(**inside)
+    assert await server.begin(**in_namespace)
     with pytest.raises(InvalidRequest, match="still used by an enforcement"):
         await server.call("delete", f"identity/mfa/method/totp/{server.method}")
     await server.call("delete", "sys/namespaces/team")
@@ -357,7 +361,7 @@ async def test_the_total_number_of_waiting_logins_is_limited(server, monkeypatch
 
 
 class Door(Engine):
-    """Lets anybody in, and knows nobody."""
+    """An auth method that accepts every login and returns no alias."""
 
     @update("login", auth=False)
     async def login(self, req: Request, p: NoParams) -> Response:
@@ -373,7 +377,7 @@ async def test_a_login_without_an_entity_needs_the_second_factor(server):
     with pytest.raises(PermissionDenied, match='not present in entity ""'):
         await server.validate(request, "123456")
     await server.call("delete", "identity/mfa/login-enforcement/all")
-    done = await server.validate(request)  # nothing is enforced any more
+    done = await server.validate(request)  # MFA is no longer enforced.
     assert done.auth["entity_id"] == ""
     assert done.warnings == ["mind the step"]
 

@@ -1,4 +1,4 @@
-"""MFA methods: what each kind takes, that one kind is not another, and that no secret is ever shown."""
+"""MFA methods: the settings of each type, type mismatches, and that secrets are never returned."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ def path(kind, id_=""):
 
 
 async def test_a_totp_method_has_defaults_and_is_replaced_as_a_whole(server):
-    shown = (await server.call("read", path("totp", server.method))).data
-    assert shown == {
+    config = (await server.call("read", path("totp", server.method))).data
+    assert config == {
         "id": server.method, "name": "phone", "type": "totp", "namespace_id": "root", "namespace_path": "",
         "issuer": "Caveau", "period": 30, "key_size": 20, "qr_size": 200, "algorithm": "SHA1", "digits": 6, "skew": 1,
         "max_validation_attempts": 5,
     }  # fmt: skip
-    assert (await server.call("read", f"identity/mfa/method/{server.method}")).data == shown
+    assert (await server.call("read", f"identity/mfa/method/{server.method}")).data == config
     await server.call("update", path("totp", server.method), {"issuer": "New", "period": "1m", "digits": 8})
     await server.call("update", path("totp", server.method), {"issuer": "New", "algorithm": "SHA512"})
-    assert (await server.call("read", path("totp", server.method))).data == shown | {
+    assert (await server.call("read", path("totp", server.method))).data == config | {
         "issuer": "New", "algorithm": "SHA512",
     }  # fmt: skip
 
@@ -55,16 +55,16 @@ async def test_the_name_of_a_method_finds_it_and_is_unique(server):
 ])  # fmt: skip
 async def test_methods_of_others_show_what_is_no_secret(server, kind, settings, shown):
     id_ = await server.create(kind, "m", **settings)
-    answers = [
+    responses = [
         (await server.call("read", path(kind, id_))).data,
         (await server.call("read", f"identity/mfa/method/{id_}")).data,
         (await server.call("list", path(kind))).data["key_info"][id_],
         (await server.call("list", "identity/mfa/method")).data["key_info"][id_],
     ]
-    for answer in answers:
-        assert answer.items() >= ({"id": id_, "name": "m", "type": kind} | shown).items()
-        assert "hush" not in str(answer)
-        assert "aHVzaC1waW5nLXdpdGgtMjU2LWJpdHMtb2YtYS1rZXk=" not in str(answer)
+    for response in responses:
+        assert response.items() >= ({"id": id_, "name": "m", "type": kind} | shown).items()
+        assert "hush" not in str(response)
+        assert "aHVzaC1waW5nLXdpdGgtMjU2LWJpdHMtb2YtYS1rZXk=" not in str(response)
     await server.call("delete", path(kind, id_))
     with pytest.raises(NotFound):
         await server.call("read", path(kind, id_))
@@ -73,8 +73,8 @@ async def test_methods_of_others_show_what_is_no_secret(server, kind, settings, 
 async def test_a_replaced_method_keeps_its_name_and_how_users_are_named(server):
     id_ = await server.create("duo", "m", **DUO, username_format="x", push_info="a=b")
     await server.call("update", path("duo", id_), DUO)
-    shown = (await server.call("read", path("duo", id_))).data
-    assert (shown["name"], shown["username_format"], shown["pushinfo"]) == ("m", "x", "")
+    config = (await server.call("read", path("duo", id_))).data
+    assert (config["name"], config["username_format"], config["pushinfo"]) == ("m", "x", "")
 
 
 @pytest.mark.parametrize(("kind", "settings", "problem"), [
@@ -149,13 +149,13 @@ async def test_a_method_in_use_stays_and_takes_the_keys_of_its_users_along_when_
 
 async def test_a_namespace_uses_the_methods_above_it_and_cannot_change_them(server):
     await server.call("update", "sys/namespaces/team")
-    inside = {"namespace": "team/"}
-    shown = (await server.call("read", path("totp", server.method), **inside)).data
-    assert (shown["namespace_id"], shown["namespace_path"]) == ("root", "")
+    in_namespace = {"namespace": "team/"}
+    config = (await server.call("read", path("totp", server.method), **in_namespace)).data
+    assert (config["namespace_id"], config["namespace_path"]) == ("root", "")
     with pytest.raises(NotFound):
-        await server.call("update", path("totp", server.method), {"issuer": "mine"}, **inside)
-    await server.call("delete", path("totp", server.method), **inside)
+        await server.call("update", path("totp", server.method), {"issuer": "mine"}, **in_namespace)
+    await server.call("delete", path("totp", server.method), **in_namespace)
     assert (await server.call("read", path("totp", server.method))).data["issuer"] == "Caveau"
-    own = (await server.call("update", path("totp"), {"issuer": "own"}, **inside)).data["method_id"]
+    child_method = (await server.call("update", path("totp"), {"issuer": "own"}, **in_namespace)).data["method_id"]
     with pytest.raises(NotFound):
-        await server.call("read", path("totp", own))
+        await server.call("read", path("totp", child_method))

@@ -1,4 +1,4 @@
-"""Duo, Okta and PingID: their APIs as documented, served here over TLS by stand-ins that check what they are sent."""
+"""Duo, Okta and PingID, tested against local TLS mocks that follow the documented APIs and verify each request."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ HOST = "127.0.0.1"
 
 
 class Here(AbstractResolver):
-    """Every host is here."""
+    """Resolves every host name to the local mock server."""
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -37,28 +37,30 @@ class Here(AbstractResolver):
 
 
 class Provider:
-    """A stand-in: ``answer`` is called with each request and its body, which are kept too."""
+    """A mock MFA provider. It records each request and its body, and calls ``respond`` with both to build the
+    response.
+    """
 
-    answer: Callable[[web.BaseRequest, str], Any]
+    respond: Callable[[web.BaseRequest, str], Any]
     port: int
 
     def __init__(self) -> None:
-        self.asked: list[tuple[str, str]] = []
+        self.requests: list[tuple[str, str]] = []
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         body = (await request.read()).decode()
-        self.asked.append((f"{request.method} {request.headers['Host']}{request.raw_path}", body))
-        found = self.answer(request, body)
-        if asyncio.iscoroutine(found):
-            found = await found
-        if isinstance(found, web.StreamResponse):
-            return found
-        return web.Response(text=found) if isinstance(found, str) else web.json_response(found)
+        self.requests.append((f"{request.method} {request.headers['Host']}{request.raw_path}", body))
+        result = self.respond(request, body)
+        if asyncio.iscoroutine(result):
+            result = await result
+        if isinstance(result, web.StreamResponse):
+            return result
+        return web.Response(text=result) if isinstance(result, str) else web.json_response(result)
 
 
 @pytest.fixture
 def tls(authority) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """What the stand-in serves with, and what trusts it."""
+    """The TLS context of the mock server, and a client context that trusts it."""
     pair = authority.issue("provider", hosts=(DUO["api_hostname"], "acme.okta.com", "idp.example"))
     serving = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     serving.load_cert_chain(pair.cert, pair.key)
@@ -80,25 +82,26 @@ async def provider(tls, monkeypatch) -> AsyncIterator[Provider]:
 
 
 async def guard(server, kind, **settings):
-    """Only this method will do from now on."""
+    """Create an MFA method and require it for userpass logins."""
     server.method = await server.create(kind, "m", **settings)
     await server.enforce()
 
 
 async def refusal(server, *passcode):
-    with pytest.raises(PermissionDenied) as refused:
+    """Attempt a login that must be denied, check that the error leaks no secret, and return its message."""
+    with pytest.raises(PermissionDenied) as excinfo:
         await server.validate(await server.begin(), *passcode)
-    assert "hush" not in str(refused.value)
-    return str(refused.value)
+    assert "hush" not in str(excinfo.value)
+    return str(excinfo.value)
 
 
 # Duo
 
 
 def duo(result="allow", known="auth"):
-    """Duo's answers, to requests that are signed as it demands."""
+    """Return a mock Duo handler that verifies request signatures. ``known`` is the result of the preauth call."""
 
-    def answer(request, body):
+    def respond(request, body):
         lines = (request.headers["Date"], "POST", DUO["api_hostname"], request.path, body)
         signed = hmac.new(DUO["secret_key"].encode(), "\n".join(lines).encode(), hashlib.sha1).hexdigest()
         expected = base64.b64encode(f"{DUO['integration_key']}:{signed}".encode()).decode()
@@ -106,31 +109,31 @@ def duo(result="allow", known="auth"):
             return web.json_response({"stat": "FAIL", "message": "Invalid signature"}, status=401)
         return {"stat": "OK", "response": {"result": known if request.path.endswith("/preauth") else result}}
 
-    return answer
+    return respond
 
 
 async def test_duo_sends_a_push(server, provider):
-    provider.answer = duo()
+    provider.respond = duo()
     await guard(server, "duo", **DUO, push_info="from=login portal&a=~b", username_format="{{identity.entity.name}}@x")
     assert (await server.validate(await server.begin())).auth["client_token"]
-    assert [where for where, _ in provider.asked] == [
+    assert [where for where, _ in provider.requests] == [
         f"POST {DUO['api_hostname']}/auth/v2/preauth", f"POST {DUO['api_hostname']}/auth/v2/auth",
     ]  # fmt: skip
-    asked = {name: value[0] for name, value in parse_qs(provider.asked[1][1]).items()}
-    assert asked == {"username": "ann-entity@x", "ipaddr": HOST, "factor": "push", "device": "auto",
+    form = {name: value[0] for name, value in parse_qs(provider.requests[1][1]).items()}
+    assert form == {"username": "ann-entity@x", "ipaddr": HOST, "factor": "push", "device": "auto",
                      "pushinfo": "from=login portal&a=~b"}  # fmt: skip
 
 
 async def test_duo_verifies_a_passcode(server, provider):
-    provider.answer = duo()
+    provider.respond = duo()
     await guard(server, "duo", **DUO, use_passcode=True)
     assert (await server.log_in("m:passcode=123456")).auth["client_token"]
-    assert parse_qs(provider.asked[1][1])["passcode"] == ["123456"]
+    assert parse_qs(provider.requests[1][1])["passcode"] == ["123456"]
     assert "failed to get passcode" in await refusal(server)
 
 
 async def test_duo_can_allow_a_user_without_a_push(server, provider):
-    provider.answer = duo(result="deny", known="allow")
+    provider.respond = duo(result="deny", known="allow")
     await guard(server, "duo", **DUO)
     assert (await server.log_in("m")).auth["client_token"]
 
@@ -140,28 +143,28 @@ async def test_duo_can_allow_a_user_without_a_push(server, provider):
     ("allow", "enroll", "not enrolled"),
 ])  # fmt: skip
 async def test_duo_denies(server, provider, result, known, why):
-    provider.answer = duo(result, known)
+    provider.respond = duo(result, known)
     await guard(server, "duo", **DUO)
     assert why in await refusal(server)
 
 
 async def test_duo_with_a_wrong_key(server, provider):
-    provider.answer = duo()
+    provider.respond = duo()
     await guard(server, "duo", **DUO | {"secret_key": "hush-wrong"})
     assert "Duo answered with an error: status 401" in await refusal(server)
 
 
 async def test_a_user_gets_only_one_push_at_a_time(server, provider):
     pushed, confirmed = asyncio.Event(), asyncio.Event()
-    answer = duo()
+    handler = duo()
 
     async def wait(request, body):
         if request.path.endswith("/auth"):
             pushed.set()
             await confirmed.wait()
-        return answer(request, body)
+        return handler(request, body)
 
-    provider.answer = wait
+    provider.respond = wait
     await guard(server, "duo", **DUO)
     request = await server.begin()
     first = asyncio.create_task(server.validate(request))
@@ -176,10 +179,11 @@ async def test_a_user_gets_only_one_push_at_a_time(server, provider):
 
 
 def okta_answers(*results, factors=({"id": "f1", "factorType": "push", "status": "ACTIVE"},), poll="/transactions/t1"):
-    left = list(results)
+    """Return a mock Okta handler whose verify and poll endpoints return ``results`` in order."""
+    remaining = list(results)
     factor = "https://acme.okta.com/api/v1/users/00u1/factors/f1"
 
-    def answer(request, body):
+    def respond(request, body):
         if request.headers["Authorization"] != f"SSWS {OKTA['api_token']}":
             return web.json_response({"errorCode": "E0000011"}, status=401)
         match request.method, request.path:
@@ -191,30 +195,30 @@ def okta_answers(*results, factors=({"id": "f1", "factorType": "push", "status":
                 return list(factors)
             case _, "/api/v1/users/00u1/factors/f1/verify" | "/api/v1/users/00u1/factors/f1/transactions/t1":
                 href = poll if poll.startswith("https:") else factor + poll
-                return {"factorResult": left.pop(0), "_links": {"poll": {"href": href}}}
+                return {"factorResult": remaining.pop(0), "_links": {"poll": {"href": href}}}
         return web.json_response({"errorCode": "E0000007"}, status=404)
 
-    return answer
+    return respond
 
 
 async def test_okta_polls_until_the_push_is_confirmed(server, provider):
-    provider.answer = okta_answers("WAITING", "WAITING", "SUCCESS")
+    provider.respond = okta_answers("WAITING", "WAITING", "SUCCESS")
     await guard(server, "okta", **OKTA)
     assert (await server.validate(await server.begin())).auth["client_token"]
-    assert len(provider.asked) == 5
-    assert provider.asked[0][0] == "GET acme.okta.com/api/v1/users/ann-entity"
+    assert len(provider.requests) == 5
+    assert provider.requests[0][0] == "GET acme.okta.com/api/v1/users/ann-entity"
 
 
 async def test_okta_finds_users_by_their_address(server, provider):
-    provider.answer = okta_answers("SUCCESS")
+    provider.respond = okta_answers("SUCCESS")
     await guard(server, "okta", **OKTA, primary_email=True, username_format="{{identity.entity.name}}@x.org")
     assert (await server.log_in("m")).auth["client_token"]
-    assert unquote(provider.asked[0][0]).endswith('?limit=2&search=profile.email eq "ann-entity@x.org"')
+    assert unquote(provider.requests[0][0]).endswith('?limit=2&search=profile.email eq "ann-entity@x.org"')
 
 
 @pytest.mark.parametrize("result", ["REJECTED", "TIMEOUT", None])
 async def test_okta_denies(server, provider, result):
-    provider.answer = okta_answers("WAITING", result)
+    provider.respond = okta_answers("WAITING", result)
     await guard(server, "okta", **OKTA)
     assert "Okta denies access" in await refusal(server)
 
@@ -229,7 +233,7 @@ async def test_okta_denies(server, provider, result):
     ({}, {"api_token": "hush-wrong"}, "Okta answered with an error: status 401"),
 ])  # fmt: skip
 async def test_okta_gets_no_push_out(server, provider, answers, settings, why):
-    provider.answer = okta_answers("WAITING", **answers)
+    provider.respond = okta_answers("WAITING", **answers)
     await guard(server, "okta", **OKTA | settings)
     assert why in await refusal(server)
 
@@ -237,7 +241,7 @@ async def test_okta_gets_no_push_out(server, provider, answers, settings, why):
 async def test_okta_is_not_waited_for_without_end(server, provider, monkeypatch):
     monkeypatch.setattr(okta, "POLL_SECONDS", 1e-9)
     monkeypatch.setattr(okta, "PUSH_SECONDS", 3e-9)
-    provider.answer = okta_answers(*["WAITING"] * 10)
+    provider.respond = okta_answers(*["WAITING"] * 10)
     await guard(server, "okta", **OKTA)
     assert "did not confirm in time" in await refusal(server)
 
@@ -248,24 +252,26 @@ KEY = b"hush-ping-with-256-bits-of-a-key"
 
 
 def pingid(error=200, key=KEY, asked=None):
-    def answer(request, body):
+    """Return a mock PingID handler that signs with ``key`` and records the decoded request in ``captured``."""
+
+    def respond(request, body):
         payload = jwt.decode(body, KEY, ["HS256"])
         if asked is not None:
             asked.update(header=jwt.get_unverified_header(body), path=request.path, **payload)
         return jwt.encode({"responseBody": {"errorId": error, "errorMsg": "x"}}, key, "HS256")
 
-    return answer
+    return respond
 
 
 async def test_pingid_confirms(server, provider):
-    asked = {}
-    provider.answer = pingid(asked=asked)
+    captured = {}
+    provider.respond = pingid(asked=captured)
     await guard(server, "pingid", **PINGID)
     assert (await server.validate(await server.begin())).auth["client_token"]
-    assert asked["path"] == "/pingid/rest/4/authonline/do"
-    assert (asked["header"]["org_alias"], asked["header"]["token"]) == ("org", "hush-token")
-    assert asked["reqBody"] == {"authType": "CONFIRM", "spAlias": "web", "userName": "ann-entity"}
-    assert asked["reqHeader"]["secretKey"] == "hush-token"
+    assert captured["path"] == "/pingid/rest/4/authonline/do"
+    assert (captured["header"]["org_alias"], captured["header"]["token"]) == ("org", "hush-token")
+    assert captured["reqBody"] == {"authType": "CONFIRM", "spAlias": "web", "userName": "ann-entity"}
+    assert captured["reqHeader"]["secretKey"] == "hush-token"
 
 
 @pytest.mark.parametrize(("answers", "why"), [
@@ -273,7 +279,7 @@ async def test_pingid_confirms(server, provider):
     ({"key": b"the key of somebody else " * 2}, "PingID answered with an error: status 200"),
 ])  # fmt: skip
 async def test_pingid_denies(server, provider, answers, why):
-    provider.answer = pingid(**answers)
+    provider.respond = pingid(**answers)
     await guard(server, "pingid", **PINGID)
     assert why in await refusal(server)
 
@@ -285,26 +291,26 @@ async def test_pingid_without_what_makes_it_safe(server, provider, old, new):
     file = base64.b64encode(FILE.replace(old, new).encode()).decode()
     await guard(server, "pingid", settings_file_base64=file)
     assert "the PingID settings have no" in await refusal(server)
-    assert not provider.asked
+    assert not provider.requests
 
 
-# All of them
+# All providers
 
 
 @pytest.mark.parametrize("answer", ["no JSON", None, [], "{}", {"stat": "OK"}, {"stat": "OK", "response": []}])
 @pytest.mark.parametrize(("kind", "settings"), [("duo", DUO), ("okta", OKTA), ("pingid", PINGID)])
 async def test_answers_that_make_no_sense(server, provider, kind, settings, answer):
     elsewhere = {"Location": "https://evil.example/"}
-    provider.answer = lambda request, body: web.Response(status=302, headers=elsewhere) if answer is None else answer
+    provider.respond = lambda request, body: web.Response(status=302, headers=elsewhere) if answer is None else answer
     await guard(server, kind, **settings)
     assert "login MFA validation failed" in await refusal(server)
-    assert len(provider.asked) == 1
+    assert len(provider.requests) == 1
 
 
 async def test_a_provider_with_an_untrusted_certificate_is_refused(server, provider, monkeypatch):
-    provider.answer = duo()
+    provider.respond = duo()
     connector = TCPConnector(resolver=Here(provider.port))
     monkeypatch.setattr(remote, "HttpClient", lambda: HttpClient(connector=connector))
     await guard(server, "duo", **DUO)
     assert "no answer from the MFA provider" in await refusal(server)
-    assert not provider.asked
+    assert not provider.requests

@@ -1,4 +1,4 @@
-"""The keys of TOTP users: made once, shown once, and gone with the user."""
+"""TOTP keys are generated once, returned once, and deleted with their entity."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ NOBODY = "00000000-0000-0000-0000-000000000000"
 
 async def test_a_key_is_shown_once(server):
     ids = {"method_id": server.method, "entity_id": server.ann}
-    made = (await server.call("update", ADMIN, ids)).data
-    assert made["url"].startswith(
+    generated = (await server.call("update", ADMIN, ids)).data
+    assert generated["url"].startswith(
         f"otpauth://totp/Caveau:{server.ann}?algorithm=SHA1&digits=6&issuer=Caveau&period=30&"
     )
-    assert made["barcode"].startswith("iVBOR")
+    assert generated["barcode"].startswith("iVBOR")
     again = await server.call("update", ADMIN, ids)
     assert again.data is None
     assert again.warnings == ['Entity already has a secret for MFA method "phone"']
     await server.call("update", DESTROY, ids)
-    assert (await server.call("update", ADMIN, ids)).data["url"] != made["url"]
+    assert (await server.call("update", ADMIN, ids)).data["url"] != generated["url"]
 
 
 async def test_an_app_keeps_the_key_that_it_has(server):
@@ -41,15 +41,15 @@ async def test_users_can_make_their_own_where_a_policy_says_so(server):
     with pytest.raises(PermissionDenied):
         await server.call("update", GENERATE, {"method_id": server.method}, token)
     await server.policy("p", f'path "{GENERATE}" {{ capabilities = ["update"] }}')
-    made = await server.call("update", GENERATE, {"method_id": server.method}, token)
-    assert f":{server.ann}?" in made.data["url"]
+    generated = await server.call("update", GENERATE, {"method_id": server.method}, token)
+    assert f":{server.ann}?" in generated.data["url"]
 
 
 async def own_key(server, token):
-    """What a user sends to confirm a new key, without the code, and the app that has the key."""
+    """Generate an unconfirmed key. Return the confirmation request body (without a code) and the authenticator."""
     body = {"method_id": server.method, "confirm": True}
-    made = await server.call("update", GENERATE, body, token)
-    app = Totp(parse_url(made.data["url"])["secret"])
+    generated = await server.call("update", GENERATE, body, token)
+    app = Totp(parse_url(generated.data["url"])["secret"])
     return body | {"key": app.key}, app
 
 
@@ -67,7 +67,7 @@ async def test_a_key_to_confirm_only_counts_after_its_first_code(server):
     ):
         with pytest.raises(InvalidRequest, match=problem):
             await server.call("update", GENERATE, body | wrong, token)
-    assert (await server.log_in()).auth["client_token"]  # the set-up is not finished, so a password is enough
+    assert (await server.log_in()).auth["client_token"]  # Enrollment is incomplete, so a password is enough.
 
     await server.call("update", GENERATE, body | {"code": server.code(app)}, token)
     assert (await server.log_in()).auth["mfa_requirement"]
@@ -81,7 +81,7 @@ async def test_of_two_devices_the_first_to_confirm_its_key_keeps_it(server):
     token = (await server.log_in()).auth["client_token"]
     await server.enforce()
     (one, app), (two, late) = await own_key(server, token), await own_key(server, token)
-    with pytest.raises(PermissionDenied):  # who needs a second factor by a rule does not get in without one
+    with pytest.raises(PermissionDenied):  # An unconfirmed key does not satisfy the enforcement.
         await server.log_in(f"phone:{server.code(app)}")
     await server.call("update", GENERATE, one | {"code": server.code(app)}, token)
     with pytest.raises(InvalidRequest, match="your logins already ask"):
@@ -95,8 +95,8 @@ async def test_a_user_whose_entity_was_merged_can_make_one(server):
     token = (await server.log_in()).auth["client_token"]
     into = (await server.call("update", "identity/entity", {"name": "other"})).data["id"]
     await server.call("update", "identity/entity/merge", {"from_entity_ids": [server.ann], "to_entity_id": into})
-    made = await server.call("update", GENERATE, {"method_id": server.method}, token)
-    assert f":{into}?" in made.data["url"]
+    generated = await server.call("update", GENERATE, {"method_id": server.method}, token)
+    assert f":{into}?" in generated.data["url"]
 
 
 async def test_a_key_keeps_what_its_codes_are_made_by(server):
@@ -118,9 +118,9 @@ async def test_a_key_keeps_what_its_codes_are_made_by(server):
     (GENERATE, {"method_id": "$method"}, "missing entityID"),
 ])  # fmt: skip
 async def test_the_user_and_the_method_of_a_key_must_exist(server, path, body, problem):
-    known = {"$method": server.method, "$ann": server.ann}
+    placeholders = {"$method": server.method, "$ann": server.ann}
     with pytest.raises(InvalidRequest, match=problem):
-        await server.call("update", path, {name: known.get(value, value) for name, value in body.items()})
+        await server.call("update", path, {name: placeholders.get(value, value) for name, value in body.items()})
 
 
 async def test_without_a_barcode(server):

@@ -14,30 +14,32 @@ from caveau.server.identity.mfa.factors import Given
 SELF = "identity/mfa/self/"
 
 
-async def session(server, **where):
-    return (await server.log_in(**where)).auth["client_token"]
+async def session(server, **request_fields):
+    return (await server.log_in(**request_fields)).auth["client_token"]
 
 
-async def status(server, token, **where):
-    return (await server.call("read", SELF + "status", token=token, **where)).data
+async def status(server, token, **request_fields):
+    return (await server.call("read", SELF + "status", token=token, **request_fields)).data
 
 
-async def enable(server, token, current_code="", **where):
-    """Set up an authenticator. Returns it, and the recovery codes."""
-    key = (await server.call("update", SELF + "generate", token=token, **where)).data["key"]
+async def enable(server, token, current_code="", **request_fields):
+    """Enroll an authenticator, and return it with the recovery codes."""
+    key = (await server.call("update", SELF + "generate", token=token, **request_fields)).data["key"]
     body = {"key": key, "code": server.code(Totp(key), -1), "current_code": current_code}
-    return Totp(key), (await server.call("update", SELF + "enable", body, token, **where)).data["recovery_codes"]
+    return Totp(key), (await server.call("update", SELF + "enable", body, token, **request_fields)).data[
+        "recovery_codes"
+    ]
 
 
-async def logs_in(server, code, method="authenticator", **where):
+async def logs_in(server, code, method="authenticator", **request_fields):
     try:
-        return bool((await server.log_in(f"{method}:{code}", **where)).auth["client_token"])
+        return bool((await server.log_in(f"{method}:{code}", **request_fields)).auth["client_token"])
     except PermissionDenied:
         return False
 
 
 async def pending(server):
-    """The request id of a login, and the only method of its only constraint."""
+    """Start a login, and return its MFA request ID and the only method of its only constraint."""
     requirement = (await server.log_in()).auth["mfa_requirement"]
     (constraint,) = requirement["mfa_constraints"].values()
     (method,) = constraint["any"]
@@ -56,10 +58,10 @@ async def require(server, required=True, **options):
 
 async def test_a_key_is_enforced_only_after_it_was_confirmed(server):
     token = await session(server)
-    shown = (await server.call("update", SELF + "generate", token=token)).data
-    assert unquote(shown["url"]).startswith("otpauth://totp/Caveau:ann-entity?")
+    generated = (await server.call("update", SELF + "generate", token=token)).data
+    assert unquote(generated["url"]).startswith("otpauth://totp/Caveau:ann-entity?")
     with pytest.raises(InvalidRequest, match="the code is wrong"):
-        await server.call("update", SELF + "enable", {"key": shown["key"], "code": "000000"}, token)
+        await server.call("update", SELF + "enable", {"key": generated["key"], "code": "000000"}, token)
     assert await session(server)
     assert not (await status(server, token))["enabled"]
 
@@ -192,10 +194,12 @@ async def test_a_required_second_factor_is_set_up_during_the_login(server):
     assert method["self_enrollment_enabled"]
     rival_request, _ = await pending(server)
     rival = await enroll(server, rival_request, method["id"])
-    shown = await enroll(server, request, method["id"])
+    generated = await enroll(server, request, method["id"])
     with pytest.raises(PermissionDenied):
-        await server.validate(request, shown["recovery_codes"][0], method=method["id"])
-    token = (await server.validate(request, server.code(Totp(shown["key"])), method=method["id"])).auth["client_token"]
+        await server.validate(request, generated["recovery_codes"][0], method=method["id"])
+    token = (await server.validate(request, server.code(Totp(generated["key"])), method=method["id"])).auth[
+        "client_token"
+    ]
 
     with pytest.raises(PermissionDenied):
         await server.validate(rival_request, server.code(Totp(rival["key"]), 1), method=method["id"])
@@ -203,9 +207,9 @@ async def test_a_required_second_factor_is_set_up_during_the_login(server):
     assert "self_enrollment_enabled" not in method
     with pytest.raises(PermissionDenied):
         await enroll(server, request, method["id"])
-    assert await logs_in(server, shown["recovery_codes"][0])
+    assert await logs_in(server, generated["recovery_codes"][0])
 
-    current = {"current_code": shown["recovery_codes"][1]}
+    current = {"current_code": generated["recovery_codes"][1]}
     with pytest.raises(InvalidRequest, match="an administrator requires"):
         await server.call("update", SELF + "disable", current, token)
     await require(server, False)
@@ -236,8 +240,8 @@ async def test_in_a_namespace(server):
     outside = await session(server)
     await enable(server, outside)
     token = await session(server, namespace="team/")
-    shown = await server.call("update", SELF + "generate", token=token, namespace="team/")
-    assert shown.data["account_name"] == "ann (team)"
+    generated = await server.call("update", SELF + "generate", token=token, namespace="team/")
+    assert generated.data["account_name"] == "ann (team)"
     app, _ = await enable(server, token, namespace="team/")
     assert not await session(server, namespace="team/")
     assert await logs_in(server, server.code(app), namespace="team/")
@@ -287,10 +291,10 @@ async def test_a_password_reset_cancels_a_login_whose_factor_is_being_verified(s
     await server.enforce()
     code, verify = server.code(await server.app()), Given.verify
 
-    async def verify_during_reset(given, method):
+    async def verify_during_reset(credentials, method):
         monkeypatch.setattr(Given, "verify", verify)
         await server.call("update", f"identity/entity/id/{server.ann}/reset-password")
-        return await verify(given, method)
+        return await verify(credentials, method)
 
     request = await server.begin()
     monkeypatch.setattr(Given, "verify", verify_during_reset)

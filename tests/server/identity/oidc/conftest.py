@@ -1,4 +1,4 @@
-"""A server with Ada, who is in a group, and an application that she may log in to."""
+"""A server with the user Ada, who is in a group, and an OIDC client that she is allowed to log in to."""
 
 from __future__ import annotations
 
@@ -19,12 +19,15 @@ CHALLENGE = base64.urlsafe_b64encode(hashlib.sha256(VERIFIER.encode()).digest())
 
 
 def unverified(token: str) -> dict[str, Any]:
+    """Return the claims of a JWT without verifying its signature."""
     return jwt.decode(token, options={"verify_signature": False})
 
 
 @dataclass
 class Provider:
-    """The server as an application and its user see it. ``ada``: her token; ``id``: the entity's."""
+    """Drives the OIDC provider as a client and its user would. ``ada`` is the user's token, and ``id`` is her entity
+    ID.
+    """
 
     server: Identities
     ada: str
@@ -33,31 +36,32 @@ class Provider:
     client: dict[str, Any]
 
     async def authorize(self, *, token: str | None = None, provider: str = "default", **params: Any) -> Response:
-        asked = {
+        body = {
             "response_type": "code",
             "client_id": self.client["client_id"],
             "redirect_uri": CALLBACK,
             "scope": "openid",
             "state": "s",
         }
-        asked = {name: value for name, value in (asked | params).items() if value is not None}
+        body = {name: value for name, value in (body | params).items() if value is not None}
         path = f"identity/oidc/provider/{provider}/authorize"
-        return await self.server.call("update", path, asked, self.ada if token is None else token)
+        return await self.server.call("update", path, body, self.ada if token is None else token)
 
     async def code(self, **params: Any) -> str:
         return (await self.authorize(**params)).data["code"]
 
     async def exchange(self, code: str, *, provider: str = "default", basic: str = "", **params: Any) -> Response:
-        sent = {
+        """Call the token endpoint. ``basic`` is the ``id:secret`` pair for HTTP Basic authentication."""
+        body = {
             "grant_type": "authorization_code",
             "code": code,
             "redirect_uri": CALLBACK,
             "client_id": self.client["client_id"],
             "client_secret": self.client.get("client_secret", ""),
         }
-        sent = {name: value for name, value in (sent | params).items() if value is not None}
+        body = {name: value for name, value in (body | params).items() if value is not None}
         headers = {"Authorization": "Basic " + base64.b64encode(basic.encode()).decode()} if basic else {}
-        return await self.server.call("update", f"identity/oidc/provider/{provider}/token", sent, "", headers=headers)
+        return await self.server.call("update", f"identity/oidc/provider/{provider}/token", body, "", headers=headers)
 
     async def userinfo(self, access_token: str, provider: str = "default", **headers: str) -> Response:
         headers = {"Authorization": f"Bearer {access_token}"} | headers
@@ -65,6 +69,7 @@ class Provider:
                                       headers=headers)  # fmt: skip
 
     async def register(self, name: str = "app", **params: Any) -> dict[str, Any]:
+        """Register an OIDC client and use it for subsequent requests."""
         await self.server.write(
             f"oidc/client/{name}", **({"redirect_uris": CALLBACK, "assignments": "allow_all"} | params)
         )
@@ -78,8 +83,8 @@ async def provider() -> AsyncIterator[Provider]:
     id_ = await server.entity("ada", metadata={"mail": "ada@example.com"})
     group = await server.group("dev", member_entity_ids=[id_])
     await server.policy("tokens", 'path "identity/oidc/token/*" { capabilities = ["read"] }')
-    made = Provider(server, await server.token_of(id_, "default", "tokens"), id_, group, {})
-    await made.server.write("oidc/key/fast", algorithm="ES256", allowed_client_ids="*")
-    await made.register(key="fast")
-    yield made
+    oidc = Provider(server, await server.token_of(id_, "default", "tokens"), id_, group, {})
+    await oidc.server.write("oidc/key/fast", algorithm="ES256", allowed_client_ids="*")
+    await oidc.register(key="fast")
+    yield oidc
     await server.core.stop()

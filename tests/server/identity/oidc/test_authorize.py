@@ -1,4 +1,4 @@
-"""Who gets a code for which application. What errors look like, the comparison with OpenBao shows."""
+"""Which users get an authorization code for which client. The comparison tests with OpenBao cover the error format."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def test_entities_and_groups_of_the_assignments_get_codes_and_nobody_else(
     assert await provider.code()
     await server.write("group/id/" + outer, member_group_ids=[])
     assert await refused(provider) == "access_denied"
-    assert await refused(provider, token=server.root) == "access_denied"  # it has no entity
+    assert await refused(provider, token=server.root) == "access_denied"  # The root token has no entity.
 
 
 async def test_a_provider_serves_the_clients_it_names(provider):

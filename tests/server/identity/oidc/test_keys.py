@@ -1,4 +1,4 @@
-"""Named keys: how they rotate, and what of them is published."""
+"""Named keys: rotation, and which public keys are published."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ DAY = 86400
 
 
 async def published(server, path=".well-known/keys"):
+    """Return the key IDs in the JWKS at ``path``."""
     response = await server.call("read", f"identity/oidc/{path}", token="")
     return [key["kid"] for key in response.data["keys"]]
 
 
 async def signer(provider, role="r"):
+    """Return the ID of the key that currently signs the role's tokens."""
     fresh = await provider.server.token_of(provider.id, "tokens")
     token = (await provider.server.call("read", f"identity/oidc/token/{role}", token=fresh)).data["token"]
     return jwt.get_unverified_header(token)["kid"]
@@ -29,15 +31,15 @@ async def role(server, key="k", **params):
 async def test_a_key_rotates_when_its_period_is_over(provider):
     server = provider.server
     await role(server, rotation_period="1h", verification_ttl="30m")
-    first, following = await published(server)
+    first, next_key = await published(server)
     assert await signer(provider) == first
     server.clock.advance(3599)
     await server.reap()
-    assert await published(server) == [first, following]
+    assert await published(server) == [first, next_key]
     server.clock.advance(1)
     await server.reap()
     second, third, retired = await published(server)
-    assert (second, retired) == (following, first)
+    assert (second, retired) == (next_key, first)
     assert await signer(provider) == second
     server.clock.advance(1799)
     assert first in await published(server)
@@ -49,41 +51,41 @@ async def test_a_key_rotates_when_its_period_is_over(provider):
 
 
 async def test_a_rotation_may_begin_in_the_last_millisecond_of_its_period(provider):
-    """The expiry index has no shorter times."""
+    """The expiry index has a resolution of one millisecond."""
     server = provider.server
     server.clock.advance(0.0005)
     await role(server, rotation_period="1h", verification_ttl="30m")
-    _, following = await published(server)
+    _, next_key = await published(server)
     server.clock.advance(3599.9997)
     await server.reap()
-    assert (await published(server))[0] == following
+    assert (await published(server))[0] == next_key
 
 
 async def test_rotation_survives_a_restart(provider):
     server = provider.server
     await role(server, rotation_period="1d", verification_ttl="7d")
-    first, following = await published(server)
+    first, next_key = await published(server)
     await server.seal()
     server.clock.advance(2 * DAY)
     await server.unseal()
     await server.reap()
-    assert (await published(server))[0] == following
+    assert (await published(server))[0] == next_key
     assert first in await published(server)
 
 
 async def test_a_key_can_be_rotated_by_hand(provider):
     server = provider.server
     await role(server, rotation_period="1h", verification_ttl="30m")
-    first, following = await published(server)
+    first, next_key = await published(server)
     await server.write("oidc/key/k/rotate")
-    assert await signer(provider) == following
+    assert await signer(provider) == next_key
     assert first in await published(server)
     await server.write("oidc/key/k/rotate", verification_ttl=0)
-    assert following not in await published(server)
+    assert next_key not in await published(server)
     server.clock.advance(3599)
     current = await signer(provider)
     await server.reap()
-    assert await signer(provider) == current  # the period began again
+    assert await signer(provider) == current  # The manual rotation restarted the period.
     server.clock.advance(1)
     await server.reap()
     assert await signer(provider) != current
@@ -119,12 +121,12 @@ async def test_a_shorter_period_applies_immediately_and_a_longer_one_after_the_n
 async def test_another_algorithm_means_other_keys_and_the_old_one_can_still_be_verified(provider):
     server = provider.server
     await role(server)
-    first, following = await published(server)
+    first, next_key = await published(server)
     await server.write("oidc/key/k", algorithm="ES384")
     keys = (await server.call("read", "identity/oidc/.well-known/keys", token="")).data["keys"]
     assert [key["alg"] for key in keys] == ["ES384", "ES384", "EdDSA"]
     assert keys[2]["kid"] == first
-    assert following not in {key["kid"] for key in keys}
+    assert next_key not in {key["kid"] for key in keys}
 
 
 async def test_a_key_does_not_grow_with_its_rotations(provider):
@@ -144,17 +146,17 @@ async def test_only_keys_that_something_signs_with_are_published(provider):
     server = provider.server
     await server.write("oidc/key/k", algorithm="EdDSA")
     assert await published(server) == []
-    of_clients = await published(server, "provider/default/.well-known/keys")
-    assert len(of_clients) == 2
+    client_keys = await published(server, "provider/default/.well-known/keys")
+    assert len(client_keys) == 2
     await server.write("oidc/role/r", key="k", ttl=0)
     assert len(await published(server)) == 2
-    assert not set(of_clients) & set(await published(server))
+    assert not set(client_keys) & set(await published(server))
     await server.call("delete", "identity/oidc/role/r")
     assert await published(server) == []
     await server.write("oidc/provider/p", allowed_client_ids="nobody")
     assert await published(server, "provider/p/.well-known/keys") == []
     await server.write("oidc/provider/p", allowed_client_ids=provider.client["client_id"])
-    assert await published(server, "provider/p/.well-known/keys") == of_clients
+    assert await published(server, "provider/p/.well-known/keys") == client_keys
 
 
 async def test_the_default_key_is_made_when_it_is_needed(provider):
@@ -186,12 +188,12 @@ async def test_a_key_in_use_stays(provider):
 async def test_no_private_key_is_ever_shown(provider):
     server = provider.server
     await role(server)
-    shown = [
+    responses = [
         await server.read("oidc/key/k"),
         (await server.call("read", "identity/oidc/.well-known/keys", token="")).data,
     ]
-    assert "PRIVATE" not in str(shown)
-    assert "'d'" not in str(shown)
+    assert "PRIVATE" not in str(responses)
+    assert "'d'" not in str(responses)
 
 
 async def test_tokens_of_a_retired_key_can_be_introspected_until_its_time_is_over(provider):
@@ -202,8 +204,8 @@ async def test_tokens_of_a_retired_key_can_be_introspected_until_its_time_is_ove
     await server.write("oidc/role/r", key="k", ttl="1h", client_id="me")
     token = (await server.call("read", "identity/oidc/token/r", token=provider.ada)).data["token"]
 
-    async def active(**more):
-        return (await server.call("update", "identity/oidc/introspect", {"token": token, **more})).data["active"]
+    async def active(**params):
+        return (await server.call("update", "identity/oidc/introspect", {"token": token, **params})).data["active"]
 
     await server.write("oidc/key/k/rotate")
     assert await active()

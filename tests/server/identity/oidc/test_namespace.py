@@ -1,4 +1,4 @@
-"""A namespace has keys, clients and providers of its own."""
+"""Each namespace has its own OIDC keys, clients and providers."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ PROVIDER = "ns1/identity/oidc/provider/default"
 
 @pytest.fixture
 async def server():
-    made = await Server().start()
-    await made.call("update", "sys/namespaces/ns1")
-    await made.call("update", "ns1/identity/oidc/key/k", {"algorithm": "EdDSA", "allowed_client_ids": "*"})
-    await made.call("update", "ns1/identity/oidc/client/app", CLIENT)
-    yield made
-    await made.core.stop()
+    instance = await Server().start()
+    await instance.call("update", "sys/namespaces/ns1")
+    await instance.call("update", "ns1/identity/oidc/key/k", {"algorithm": "EdDSA", "allowed_client_ids": "*"})
+    await instance.call("update", "ns1/identity/oidc/client/app", CLIENT)
+    yield instance
+    await instance.core.stop()
 
 
 async def kids(server):
@@ -32,26 +32,35 @@ async def test_a_login_within_a_namespace(server):
     client = (await server.call("read", "ns1/identity/oidc/client/app")).data
     with pytest.raises(NotFound):
         await server.call("read", "identity/oidc/client/app")
-    asked = {"client_id": client["client_id"], "redirect_uri": CALLBACK, "scope": "openid", "response_type": "code"}
-    code = (await server.call("update", f"{PROVIDER}/authorize", asked, login.auth["client_token"])).data["code"]
-    sent = {"grant_type": "authorization_code", "code": code, "client_secret": client["client_secret"]}
-    elsewhere = PROVIDER.removeprefix("ns1/")
-    assert (await server.call("update", f"{elsewhere}/token", asked | sent, "")).data["error"] == "invalid_client"
-    tokens = (await server.call("update", f"{PROVIDER}/token", asked | sent, "")).data
+    authorize_params = {
+        "client_id": client["client_id"],
+        "redirect_uri": CALLBACK,
+        "scope": "openid",
+        "response_type": "code",
+    }
+    code = (await server.call("update", f"{PROVIDER}/authorize", authorize_params, login.auth["client_token"])).data[
+        "code"
+    ]
+    token_params = {"grant_type": "authorization_code", "code": code, "client_secret": client["client_secret"]}
+    root_provider = PROVIDER.removeprefix("ns1/")
+    assert (await server.call("update", f"{root_provider}/token", authorize_params | token_params, "")).data[
+        "error"
+    ] == "invalid_client"
+    tokens = (await server.call("update", f"{PROVIDER}/token", authorize_params | token_params, "")).data
     claims = unverified(tokens["id_token"])
     assert claims["iss"] == f"{server.core.config.api_addr}/v1/{PROVIDER}"
     assert claims["namespace"] == server.core.unsealed().namespaces.find("", "ns1/x")[0].id
     access, headers = tokens["access_token"], {"Authorization": f"Bearer {tokens['access_token']}"}
     info = await server.call("read", f"{PROVIDER}/userinfo", token=access, headers=headers)
     assert info.data == {"sub": login.auth["entity_id"]}
-    refused = await server.call("read", f"{elsewhere}/userinfo", token=access, headers=headers)
-    assert (refused.status, refused.data["error"]) == (401, "invalid_token")
-    # Older versions made it for the root namespace.
+    denied = await server.call("read", f"{root_provider}/userinfo", token=access, headers=headers)
+    assert (denied.status, denied.data["error"]) == (401, "invalid_token")
+    # Older versions issued the access token in the root namespace.
     entry = await server.tenant.tokens.lookup(server.tenant.store, access)
     _, old = await server.tenant.tokens.create(server.tenant.store, entry._replace(namespace=""))
     again = await server.call("read", f"{PROVIDER}/userinfo", token=old, headers={"Authorization": f"Bearer {old}"})
     assert again.data == info.data
-    # It belongs to the namespace, and ends with it.
+    # The access token belongs to the namespace and becomes invalid when the namespace is deleted.
     assert (await server.lookup(access))["namespace_path"] == "ns1/"
     with pytest.raises(PermissionDenied):
         await server.call("help", "identity/entity", token=access)
@@ -60,10 +69,10 @@ async def test_a_login_within_a_namespace(server):
 
 
 async def test_keys_rotate_in_a_namespace_that_nobody_has_asked_since_the_server_began(server):
-    first, following = await kids(server)
+    first, next_key = await kids(server)
     await server.seal()
     server.clock.advance(86400)
     await server.unseal()
     await server.core.unsealed().namespaces.reaper.reap()
     signing, _, retired = await kids(server)
-    assert (signing, retired) == (following, first)
+    assert (signing, retired) == (next_key, first)

@@ -1,4 +1,4 @@
-"""Key pairs and signatures, against published examples and PyJWT's own client side."""
+"""Key pairs and signatures, checked against published test vectors and PyJWT."""
 
 from __future__ import annotations
 

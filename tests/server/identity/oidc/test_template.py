@@ -1,4 +1,4 @@
-"""Templates of claims."""
+"""Claim templates."""
 
 from __future__ import annotations
 
@@ -69,5 +69,5 @@ def test_claims_of_the_servers_own_cannot_be_set(claim):
     with pytest.raises(InvalidRequest, match=f'top level key "{claim}" not allowed'):
         template.check(f'{{"{claim}": 1}}')
     template.check(f'{{"x": {{"{claim}": 1}}}}')
-    with pytest.raises(InvalidRequest):  # however it is spelt
+    with pytest.raises(InvalidRequest):  # Also rejected when written with a Unicode escape.
         template.check(f'{{"\\u{ord(claim[0]):04x}{claim[1:]}": 1}}')

@@ -1,4 +1,4 @@
-"""What an application gets for a code, and what it can do with it."""
+"""The OIDC token and userinfo endpoints."""
 
 from __future__ import annotations
 
@@ -117,16 +117,16 @@ async def test_the_verifier_of_pkce(provider, challenge, method):
 async def test_a_confidential_client_has_to_know_its_secret(provider):
     id_, secret = provider.client["client_id"], provider.client["client_secret"]
     code = await provider.code()
-    nothing = {"client_id": None, "client_secret": None}
+    no_credentials = {"client_id": None, "client_secret": None}
     for attempt in (
         {"client_secret": "x"}, {"client_secret": None}, {"client_id": "nobody"},
-        nothing | {"basic": f"{id_}:x"}, nothing | {"basic": f"{id_}"}, {"basic": f"{id_}:x"},
+        no_credentials | {"basic": f"{id_}:x"}, no_credentials | {"basic": f"{id_}"}, {"basic": f"{id_}:x"},
     ):  # fmt: skip
         response = await provider.exchange(code, **attempt)
         assert (response.status, response.data["error"]) == (401, "invalid_client")
         assert response.headers["WWW-Authenticate"] == "Basic"
-    assert await refused(provider.exchange(code, **nothing)) == "invalid_request"
-    assert (await provider.exchange(code, **nothing, basic=f"{id_}:{secret}")).data["id_token"]
+    assert await refused(provider.exchange(code, **no_credentials)) == "invalid_request"
+    assert (await provider.exchange(code, **no_credentials, basic=f"{id_}:{secret}")).data["id_token"]
 
 
 async def test_a_public_client_has_no_secret_and_gets_tokens_by_its_verifier(provider):
@@ -225,15 +225,15 @@ async def test_scopes_that_set_the_same_claim_cannot_be_asked_for_together(provi
 
 async def test_an_application_can_get_a_token_of_its_own(provider):
     client = await provider.register("job", client_credentials=True, authorization_code=False, access_token_ttl="5m")
-    asked = {"grant_type": "client_credentials", "scope": "openid", "redirect_uri": None}
-    data = (await provider.exchange("", **asked)).data
+    params = {"grant_type": "client_credentials", "scope": "openid", "redirect_uri": None}
+    data = (await provider.exchange("", **params)).data
     claims = unverified(data["access_token"])
     assert (claims["sub"], claims["aud"]) == (client["client_id"],) * 2
     assert claims["exp"] - claims["iat"] == data["expires_in"] == 300
     assert await refused_userinfo(provider.userinfo(data["access_token"])) == "invalid_token"
     assert (await provider.authorize()).data["error"] == "invalid_grant"
     await provider.register("app2")
-    assert await refused(provider.exchange("", **asked)) == "invalid_grant"
+    assert await refused(provider.exchange("", **params)) == "invalid_grant"
 
 
 async def test_the_secret_is_in_no_error_and_no_list(provider):
@@ -245,8 +245,8 @@ async def test_the_secret_is_in_no_error_and_no_list(provider):
 
 async def test_a_code_works_only_once_even_for_simultaneous_requests(provider):
     code = await provider.code()
-    answers = await asyncio.gather(*(provider.exchange(code) for _ in range(4)))
-    assert sorted(answer.status for answer in answers) == [0, 400, 400, 400]
+    responses = await asyncio.gather(*(provider.exchange(code) for _ in range(4)))
+    assert sorted(response.status for response in responses) == [0, 400, 400, 400]
 
 
 async def test_an_access_token_of_an_old_server_goes_on_opening_userinfo(provider):
